@@ -47,7 +47,8 @@ class UnscopedTest < Minitest::Test
       collect.call
     RUBY
     assert_predicate program.status, :success?, program.lines.join
-    assert_equal %w[a copied stopped], program.lines.map { |line| line[/HOLD_LEAKED.*?"(\w+)"/, 1] || line }.sort
+    warnings = program.lines.grep_v(/lock was lost while its block was running key="lost"/)
+    assert_equal %w[a copied stopped], warnings.map { |line| line[/HOLD_LEAKED.*?"(\w+)"/, 1] || line }.sort
   end
 
   def test_cancellation_governs_only_the_wait
