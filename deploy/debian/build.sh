@@ -24,7 +24,7 @@ EOF
 # Follow Debian's layout, in which the file `copyright` holds the license.
 mv "$stage/share/doc/ticketing/CHANGELOG.md" "$stage/share/doc/ticketing/changelog"
 rm "$stage/share/doc/ticketing/LICENSE"
-gzip -9n "$stage"/share/man/man?/*.? "$stage/share/doc/ticketing/changelog"
+gzip -9n "$stage"/share/man/man?/*.? "$stage"/share/doc/ticketing/{changelog,UPGRADING.md}
 
 cargo deb --quiet --locked --package ticketing-server --no-build --no-strip --output "$output_dir/" "$@"
 rm -r "$stage"

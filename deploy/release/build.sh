@@ -25,7 +25,7 @@ debug=$dist/$name-debug
 rm -rf "${dist:?}/$name" "$debug"
 if [[ $target == *-windows-* ]]; then
     mkdir -p "$dist/$name" "$debug"
-    cp "$bin_dir"/ticketing{,-server}.exe CHANGELOG.md LICENSE "$dist/$name"
+    cp "$bin_dir"/ticketing{,-server}.exe CHANGELOG.md UPGRADING.md LICENSE "$dist/$name"
     if [[ $target == *-msvc ]]; then
         cp "$bin_dir"/ticketing{,_server}.pdb "$debug"
     else

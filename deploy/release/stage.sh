@@ -31,4 +31,4 @@ clean=(env -i "PATH=$PATH" LC_ALL=C.UTF-8 "SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH
 "$prefix/bin/ticketing" completions zsh >"$share/zsh/site-functions/_ticketing"
 "$prefix/bin/ticketing" completions fish >"$share/fish/vendor_completions.d/ticketing.fish"
 
-install -m 644 LICENSE CHANGELOG.md "$share/doc/ticketing"
+install -m 644 LICENSE CHANGELOG.md UPGRADING.md "$share/doc/ticketing"

@@ -16,7 +16,7 @@ pub(super) const FILE: &str = "tests/release/passes.txt";
 const HEADER: &str =
     "# The latest pass of each suite, written by `cargo xtask gate`: SUITE INPUT-HASH COMMIT\n";
 
-const MANUAL: &[&str] = &["docs/", "README.md", "CHANGELOG.md"];
+const MANUAL: &[&str] = &["docs/", "README.md", "CHANGELOG.md", "UPGRADING.md"];
 const NOTES: &[&str] =
     &[".github/", "docs/internals/", "ARCHITECTURE.md", "CONTRIBUTING.md", "RELEASING.md", "tests/README.md"];
 const SDKS: &[&str] = &["bindings/", "docs/sdks/", "examples/", "packages/", "tests/sdk/"];
