@@ -94,7 +94,7 @@ async function guardPg(client, ticket, options = {}) {
 }
 
 /**
- * Like `guardPg`, for any PostgreSQL library. docs/concepts/fencing.md has the call for Drizzle, Kysely, TypeORM, postgres.js
+ * Like `guardPg`, for any PostgreSQL library. docs/sdks/fencing.md has the call for Drizzle, Kysely, TypeORM, postgres.js
  * and Prisma.
  *
  * `execute` runs one statement in the open transaction, and returns its rows (objects or arrays), or a result with

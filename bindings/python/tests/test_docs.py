@@ -15,6 +15,7 @@ from ticketing import fencing
 PAGES = [
     "docs/sdks/python.md",
     "docs/concepts/fencing.md",
+    "docs/sdks/fencing.md",
     "docs/sdks/recipes.md",
     "docs/operations/sizing.md",
     "docs/tutorial.md",

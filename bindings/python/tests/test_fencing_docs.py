@@ -1,4 +1,4 @@
-"""docs/concepts/fencing.md quotes the helpers' SQL verbatim, and the manual's fencing recipes work."""
+"""docs/reference/fence-table.md quotes the helpers' SQL verbatim, and the manual's fencing recipes work."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def test_docs_contain_each_statement(database: Database) -> None:
         if ":key" in documented.sql:
             statements.append(documented.sql)
     assert len(statements) > 1
-    assert set(statements) <= {text.strip() for text in blocks("docs/concepts/fencing.md", "sql")}
+    assert set(statements) <= {text.strip() for text in blocks("docs/reference/fence-table.md", "sql")}
 
 
 def test_single_row_fence(bare: Database) -> None:
@@ -95,7 +95,7 @@ class Redis:
 
 
 def test_redis_script() -> None:
-    (script,) = blocks("docs/concepts/fencing.md", "lua")
+    (script,) = blocks("docs/reference/fence-table.md", "lua")
     redis = Redis()
     redis.command("DEL", "{seat:12}fence", "{seat:12}")
 
@@ -114,7 +114,7 @@ def test_redis_script() -> None:
 
 
 def test_redis_script_fences_readers_by_generation(broker: ticketing.TicketBroker) -> None:
-    (script,) = blocks("docs/concepts/fencing.md", "lua")
+    (script,) = blocks("docs/reference/fence-table.md", "lua")
     redis = Redis()
     redis.command("DEL", "{catalog}fence")
 

@@ -44,7 +44,7 @@ def test_blocking_library(database: Database) -> None:
 
 def test_asyncpg(database: Database, broker: ticketing.TicketBroker) -> None:
     recipe: dict[str, Any] = {}
-    exec(block("docs/concepts/fencing.md", "python", "guard_postgres_async"), recipe)
+    exec(block("docs/sdks/fencing.md", "python", "guard_postgres_async"), recipe)
 
     async def guard(db: Any, ticket: FakeTicket) -> None:
         await fencing.guard_postgres_async(lambda sql, values: db.fetch(sql, *values), ticket)

@@ -86,7 +86,7 @@ def test_paused_holders_cause_no_stale_commit_missed_write_or_deadlock(database:
     service = LockService()
     for key in KEYS:
         database.run(f"CREATE TABLE log_{key} (rows_seen integer, token integer)")
-    lock_table = block("docs/concepts/fencing.md", "sql", "LOCK TABLE")
+    lock_table = block("docs/reference/fence-table.md", "sql", "LOCK TABLE")
     rejected: list[Holder] = []
 
     def work(number: int) -> None:

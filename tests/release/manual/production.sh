@@ -113,8 +113,8 @@ test_names_and_ipv6() {
 
 sql() { sqlite3 -bail "$work/database" "$@"; }
 
-# fence_sql WORDS: prints a statement of the fencing page.
-fence_sql() { block docs/concepts/fencing.md sql "$1"; }
+# fence_sql WORDS: prints a statement of the fence table's reference.
+fence_sql() { block docs/reference/fence-table.md sql "$1"; }
 
 create_database() { sql "$(fence_sql GLOB); CREATE TABLE orders (token TEXT)"; }
 
@@ -148,7 +148,7 @@ recreate_cluster() {
     grant=$(new_grant)
     [ "${grant#* }" -gt "$highest" ] || fail "the token of $grant is not above $highest"
     rejects "foreign domain" fenced_write "$grant"
-    sql "$(fence_sql "NEW DOMAIN" | sed "s/NEW DOMAIN/$domain/; s/OLD DOMAIN/$old/")"
+    sql "$(block docs/concepts/fencing.md sql "NEW DOMAIN" | sed "s/NEW DOMAIN/$domain/; s/OLD DOMAIN/$old/")"
     fenced_write "$grant"
     rejects "foreign domain" fenced_write "$old $((10#$highest))"
 }

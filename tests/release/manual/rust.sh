@@ -82,7 +82,7 @@ block client-core/reference.md rust,no_run "fn candidate" | called_by '
 step fencing
 cargo add --quiet ticketing --features fencing-postgres
 cargo add --quiet sqlx@0.9 --no-default-features --features runtime-tokio
-block docs/concepts/fencing.md rust,no_run "fn sell" | called_by '
+block docs/sdks/fencing.md rust,no_run "fn sell" | called_by '
     let pool = sqlx::PgPool::connect_with(Default::default()).await?;
     sqlx::raw_sql(fencing::postgres::SCHEMA).execute(&pool).await?;
     sqlx::raw_sql("CREATE TABLE seats AS SELECT 12 AS id, NULL AS buyer").execute(&pool).await?;

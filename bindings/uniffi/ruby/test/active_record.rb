@@ -11,7 +11,7 @@ def code_block(page, language, pattern)
   File.read(File.join(REPOSITORY, page)).scan(/^```#{language}\n(.*?)^```/m).flatten.grep(pattern).first
 end
 
-eval code_block('docs/concepts/fencing.md', 'ruby', /module Locked/) # rubocop:disable Security/Eval
+eval code_block('docs/sdks/fencing.md', 'ruby', /module Locked/) # rubocop:disable Security/Eval
 
 databases = IO.popen(['python3', File.join(REPOSITORY, 'tests/support/databases.py'), 'postgresql'], 'r+')
 Minitest.after_run { databases.close }
@@ -20,7 +20,7 @@ port = JSON.parse(databases.readline).fetch('postgresql')
 ActiveRecord::Base.try(:legacy_connection_handling=, false)
 ActiveRecord::Base.establish_connection(adapter: 'postgresql', host: '127.0.0.1', port:, username: 'test', database: 'postgres')
 ActiveRecord::Base.connection_pool.with_connection do |connection|
-  connection.execute(code_block('docs/concepts/fencing.md', 'sql', /CREATE TABLE ticketing_fence.*numeric/m))
+  connection.execute(code_block('docs/reference/fence-table.md', 'sql', /CREATE TABLE ticketing_fence.*numeric/m))
   connection.create_table(:accounts) { |table| table.integer :balance, null: false, default: 0 }
 end
 

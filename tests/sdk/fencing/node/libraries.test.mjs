@@ -1,4 +1,4 @@
-// Runs the `guardPostgres` snippets of docs/concepts/fencing.md with each library.
+// Runs the `guardPostgres` snippets of docs/sdks/fencing.md with each library.
 
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
@@ -17,7 +17,7 @@ import { DataSource } from 'typeorm';
 
 import { database } from './databases.mjs';
 
-const PAGE = readFileSync(new URL('../../../../docs/concepts/fencing.md', import.meta.url), 'utf8');
+const PAGE = readFileSync(new URL('../../../../docs/sdks/fencing.md', import.meta.url), 'utf8');
 
 // The key would break a statement that does not bind it.
 const claim = (token, domain = '0'.repeat(32)) => ({ key: "seat:'$1?\\", token, domain });

@@ -1,2 +1,2 @@
-//! Compiles the Rust examples in docs/concepts/fencing.md as doctests.
-#![cfg_attr(doctest, doc = include_str!("../../../../../docs/concepts/fencing.md"))]
+//! Compiles the Rust examples in docs/sdks/fencing.md as doctests.
+#![cfg_attr(doctest, doc = include_str!("../../../../../docs/sdks/fencing.md"))]

@@ -302,7 +302,7 @@ async fn mysql_checks_the_schema_only_after_locking_the_row() {
 
 #[test]
 fn schemas_match_the_docs() {
-    let page = include_str!("../../../../../docs/concepts/fencing.md");
+    let page = include_str!("../../../../../docs/reference/fence-table.md");
     for schema in [fencing::postgres::SCHEMA, fencing::mysql::SCHEMA, fencing::sqlite::SCHEMA] {
         assert!(page.contains(schema), "{schema}");
     }
