@@ -40,6 +40,18 @@ class LockedCommand(BaseCommand):
 
     Raises `CommandError` if the lock is not acquired, with `returncode` 75 if another process holds
     it. The options after `lock_key` are those of `TicketBroker.hold`.
+
+    After SIGTERM, the command has the client's `drain_timeout` to finish, unless the program handles
+    that signal. A slower command logs `forcing exit after SIGTERM`, exits within another second, and
+    leaves its lease to expire. This has limits:
+
+    - Child processes are killed only on Linux, and not if they have called `setsid` or lost their
+      parent. `ticketing hold` also supervises orphans.
+    - Another thread that starts a process meanwhile blocks until the exit.
+    - `finally` blocks do not run if the main thread is blocked in C, or other non-daemon threads are
+      running.
+    - A blocked C call delays the stop request and the exit if it holds the GIL, or if the command uses
+      gevent, eventlet or its own signal wakeup descriptor (asyncio's `add_signal_handler`).
     """
 
     #: The client. Required.

@@ -103,8 +103,25 @@ def locked(
     If the worker's client is misconfigured or closed, every mode logs an error and sends the task again.
 
     A failed attempt keeps the lock for the rest of `hold_at_least`, so duplicates are still skipped. Its own retry
-    releases that lock once the attempt has ended, except after `self.retry(headers=...)` or `self.retry(throw=False)`.
+    releases that lock once the attempt has ended, except in the cases below.
     It never releases a lock that the attempt has detached or lost, or that another thread's block still uses.
+
+    `self.retry()` sends its message while the attempt is still running. The attempt therefore reports its end by
+    locking a second key, `KEY:failed:TOKEN`, and the retry releases nothing until it sees that mark.
+    `autoretry_for` needs no mark.
+
+    A mark lasts for the retry's delay, the decorator's `wait` and `countdown`, and two more minutes, but no longer
+    than `hold_at_least`. With the defaults, a task that polls every 10 s therefore holds up to 17 marks. With
+    tenants, they count toward the quota, and the credential's `acquire` prefixes must cover them.
+
+    In these cases, the retry still waits for the minimum. With `on_contention="wait"`, it raises `TicketTimeout` if
+    its `wait` elapses first.
+
+    - `self.retry(headers=...)` replaces the header that carries the token. Include `self.request.headers` in your
+      own.
+    - The task returns normally after `self.retry(throw=False)`, which counts as a success.
+    - A backlog delays the retry until its mark has expired.
+    - The mark cannot be locked or read. The worker logs a warning.
 
     The other options are those of `TicketBroker.hold`. An invalid one raises `TicketInvalidInput`
     or `TypeError` at import time.

@@ -18,6 +18,30 @@ import java.lang.annotation.Target;
  *
  * <p>Durations have the format of Spring Boot properties, such as {@code 500ms} or {@code 2m}; the default unit is the
  * second. Text attributes can contain property placeholders. An invalid attribute fails the creation of the bean.
+ *
+ * <h2>JPA entities</h2>
+ *
+ * <p>With open-in-view, or in the caller's transaction, JPA returns entities that it read before the grant. With
+ * Hibernate 6.6 or 7, {@code @Locked} refreshes them after the grant, with one query per entity and loaded collection.
+ * It detaches deleted entities, and preserves unflushed changes. A refresh replaces collections and embedded objects,
+ * and updates the {@code @Version}, so get those from the entity again, and check preconditions after the fencing
+ * guard.
+ *
+ * <p>A warning reports an entity that stays stale. The causes are:
+ *
+ * <ul>
+ *   <li>The caller has a conflicting unflushed change or removal. With a {@code @Version}, any change conflicts.
+ *   <li>An argument is a deleted entity, or an entity's collection or embedded object.
+ *   <li>Detaching a deleted entity could affect another entity.
+ *   <li>The context has more than 256 entities, in which case only arguments are refreshed.
+ *   <li>The JPA provider is not Hibernate.
+ * </ul>
+ *
+ * <p>The method's first guard reads the rows again, because it can have waited for a paused holder's commit. On MySQL
+ * and MariaDB, that requires {@code READ COMMITTED}. By then the method may already be using the entities, so the guard
+ * copies only simple attributes, such as numbers and strings, and does not call {@code @PostLoad}. If a collection, an
+ * association, an embedded object or another mutable value has changed, it logs a warning instead. It also only warns
+ * about an entity with a {@code @Version}, because the method may rely on the version that it has read.
  */
 @Documented
 @Retention(RetentionPolicy.RUNTIME)
