@@ -59,7 +59,7 @@ with ticketing.TicketBroker(sys.argv[1:]) as broker, broker.lock("seat:12", wait
 test_npm() {
     step "npm: from the git URL"
     echo '{}' >package.json
-    follow docs/install.md "npm install git+" "$use_local_url"
+    follow docs/install.md "npm install --allow-git=root git+" "$use_local_url"
     assert_stripped "$(find node_modules -name '*.node')"
     node --eval "for (const entry of ['', '/fencing', '/testing']) require('ticketing' + entry)"
     start_server "$bin_dir"
