@@ -64,6 +64,15 @@ block docs/sdks/rust.md rust,no_run "fn begin_upload" | called_by '
     assert!(take("upload:7").await.is_err());
     finish_upload(guard).await?;
     take("upload:7").await?.release().await?;' | run
+block docs/sdks/rust.md rust,no_run "fn export_until" | sed 's|/\* … \*/|std::future::pending::<()>().await|' | called_by '
+    let worker = TicketBroker::from_env()?;
+    let is_held = async {
+        while broker.status("export").await.unwrap().holders == 0 {
+            tokio::time::sleep(std::time::Duration::from_millis(10)).await;
+        }
+    };
+    export_until(&worker, is_held).await?;
+    take("export").await?.release().await?;' | run timeout 600
 block client-core/reference.md rust,no_run "fn nightly" | sed 's|/\* … \*/|println!("done")|' | called_by '
     nightly(&broker).await?;
     let _held = take("report").await?;

@@ -4,16 +4,16 @@ use std::fs;
 
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
 
-/// The language guides, each with the services that it links. The suites `shops` and `application` run those.
+/// The language guides, each with the services that it links. The suite `shops` runs those.
 const GUIDES: [(&str, &[&str]); 9] = [
-    ("c", &["tests/sdk/application/c/service.c"]),
+    ("c", &[]),
     ("go", &["examples/shop/go/main.go"]),
     ("java", &["examples/shop/spring/src/main/java/shop/Shop.java"]),
-    ("kotlin", &["tests/sdk/application/kotlin/Service.kt"]),
+    ("kotlin", &[]),
     ("node", &["examples/shop/express/shop.mjs"]),
     ("python", &["examples/shop/fastapi/shop.py"]),
-    ("ruby", &["tests/sdk/application/ruby/service.rb"]),
-    ("rust", &["tests/sdk/application/rust/service.rs"]),
+    ("ruby", &[]),
+    ("rust", &[]),
     ("swift", &[]),
 ];
 
@@ -90,6 +90,16 @@ fn every_guide_links_its_services() {
             let link = format!("](../../{service})");
             assert!(text.contains(&link), "docs/sdks/{guide}.md does not link {service}");
         }
+    }
+}
+
+#[test]
+fn guides_without_a_service_show_a_shutdown() {
+    // Swift has no `hold`.
+    for (guide, _) in GUIDES.iter().filter(|(guide, services)| services.is_empty() && *guide != "swift") {
+        let text = read(&format!("docs/sdks/{guide}.md"));
+        let section = text.split("\n## ").find(|section| section.starts_with("Shutdown")).unwrap();
+        assert!(section.contains(&format!("```{guide}")), "docs/sdks/{guide}.md has no shutdown example");
     }
 }
 

@@ -1,6 +1,8 @@
 //! Compiles and runs every C example in the documentation.
 
 use std::fs;
+use std::io::{BufRead as _, BufReader, Read as _};
+use std::process::{Command, Stdio};
 
 use ticketing_test_support::Server;
 
@@ -12,6 +14,21 @@ fn programs(page: &str) -> Vec<String> {
     assert!(text.contains("```c\n"), "{page} has no C examples");
     let blocks = text.split("```c\n").skip(1);
     blocks.map(|block| block.split("```").next().unwrap().to_owned()).collect()
+}
+
+/// The output of the shutdown example while it holds its lock.
+const WORKING: &str = "exporting the next page";
+
+/// Sends SIGTERM to the shutdown example once it is working, and asserts that it succeeds.
+fn assert_stops_gracefully(command: &mut Command) {
+    let mut child = command.stdin(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
+    let mut stderr = BufReader::new(child.stderr.take().unwrap());
+    let mut printed = String::new();
+    while !printed.contains(WORKING) && stderr.read_line(&mut printed).unwrap() > 0 {}
+    output(Command::new("sh").arg("-c").arg(format!("kill -TERM {}", child.id())));
+    stderr.read_to_string(&mut printed).unwrap();
+    let status = child.wait().unwrap();
+    assert!(status.success() && printed.contains(WORKING), "{status}: {printed}");
 }
 
 #[test]
@@ -31,8 +48,14 @@ fn documentation_examples_run() {
             format!("{head}{outside}{body}{inside}{tail}")
         };
         let source = directory.path().join(format!("{number}.c"));
-        fs::write(&source, program).unwrap();
+        fs::write(&source, &program).unwrap();
         let address = server.addr().to_string();
-        output(Program::new(source).command().arg(&address).env("TICKETING_SERVERS", &address));
+        let mut command = Program::new(source).command();
+        command.arg(&address).env("TICKETING_SERVERS", &address);
+        if program.contains(WORKING) {
+            assert_stops_gracefully(&mut command);
+        } else {
+            output(&mut command);
+        }
     }
 }

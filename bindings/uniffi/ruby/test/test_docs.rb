@@ -18,11 +18,12 @@ class DocsTest < Minitest::Test
       address = start_server
       sources.each do |source|
         file = Tempfile.new(['example', '.rb'])
-        file.write(source.gsub(/[\w.-]+:5225/, address))
+        file.write("$stdout.sync = true\n", source.gsub(/[\w.-]+:5225/, address))
         file.flush
         env = { 'TICKETING_SERVERS' => address }
         env['TICKETING_CLIENT_SECRET'] = 'a secret of 16+ bytes' if source.include?('CLIENT_SECRET')
         program = child(env, RbConfig.ruby, file.path)
+        assert_stops_gracefully(program, address) if source.include?('exporting the next page')
         assert_predicate program.status, :success?, "#{source}\n#{program.lines.join}"
         assert_match(/acquired, token \d+/, program.lines.join) if source.include?('acquired, token')
       end
@@ -48,6 +49,14 @@ class DocsTest < Minitest::Test
   end
 
   private
+
+  def assert_stops_gracefully(program, address)
+    program.line(/exporting the next page/)
+    Process.kill('TERM', program.pid)
+    program.line(/saving the progress/)
+    program.status
+    assert connect(address).try_hold('export') { true }, 'the lock was not released'
+  end
 
   def text(page)
     File.read(File.join(REPOSITORY, page))

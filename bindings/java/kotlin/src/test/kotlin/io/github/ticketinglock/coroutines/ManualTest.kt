@@ -9,6 +9,7 @@ import kotlin.time.Duration.Companion.hours
 import kotlin.time.Duration.Companion.seconds
 import kotlin.time.toJavaDuration
 import kotlinx.coroutines.CompletableDeferred
+import kotlinx.coroutines.awaitCancellation
 import kotlinx.coroutines.cancelAndJoin
 import kotlinx.coroutines.launch
 import kotlinx.coroutines.runBlocking
@@ -47,9 +48,37 @@ private suspend fun candidate(broker: TicketBroker, schedule: suspend (token: Lo
 private suspend fun follow(broker: TicketBroker, route: (address: String?) -> Unit) =
     broker.watchFlow("scheduler").collect { leader -> route(leader?.value()) }
 
+private fun exportUntilShutdown(broker: TicketBroker, export: suspend () -> Unit) = runBlocking {
+    val job = launch { broker.hold("export") { export() } }
+    val hook = Thread {
+        job.cancel() // cancels the block, or leaves the queue
+        broker.close() // renews the lock until the block ends, for up to the drain timeout
+    }
+    Runtime.getRuntime().addShutdownHook(hook)
+}
+
 /** The quick start reads the environment, so it runs in a child JVM. */
 object QuickStart {
     @JvmStatic fun main(args: Array<String>): Unit = runBlocking { sell() }
+}
+
+/** The shutdown example needs a JVM that it can terminate. */
+object ShutdownExample {
+    @JvmStatic
+    fun main(args: Array<String>) {
+        exportUntilShutdown(TicketBroker.fromEnv()) {
+            println("exporting")
+            awaitCancellation()
+        }
+    }
+}
+
+private fun startJvm(main: Class<*>, server: TestServer): Process {
+    val java = File(System.getProperty("java.home"), "bin/java").path
+    val classPath = System.getProperty("java.class.path")
+    val child = ProcessBuilder(java, "-XX:TieredStopAtLevel=1", "-cp", classPath, main.name)
+    child.environment()["TICKETING_SERVERS"] = server.address()
+    return child.redirectErrorStream(true).start()
 }
 
 /** Runs the examples of docs/sdks/kotlin.md and reference.md. */
@@ -58,11 +87,7 @@ object QuickStart {
 class ManualTest {
     @Test
     fun `the examples run`(server: TestServer, broker: TicketBroker) = runBlocking {
-        val java = File(System.getProperty("java.home"), "bin/java").path
-        val classPath = System.getProperty("java.class.path")
-        val child = ProcessBuilder(java, "-XX:TieredStopAtLevel=1", "-cp", classPath, QuickStart::class.java.name)
-        child.environment()["TICKETING_SERVERS"] = server.address()
-        val process = child.redirectErrorStream(true).start()
+        val process = startJvm(QuickStart::class.java, server)
         val output = process.inputReader().readText()
         assertEquals(0, process.waitFor(), output)
         val grant = broker.acquire("a").detach()
@@ -80,6 +105,19 @@ class ManualTest {
         elector.cancelAndJoin()
         assertTrue(report(broker) {})
         assertFalse(report(broker) {})
+    }
+
+    @Test
+    fun `the shutdown example releases its lock on SIGTERM`(server: TestServer, broker: TicketBroker) {
+        val process = startJvm(ShutdownExample::class.java, server)
+        try {
+            assertTrue(process.inputReader().lineSequence().contains("exporting"))
+            process.toHandle().destroy()
+            assertEquals(143, process.waitFor())
+            assertEquals(true, runBlocking { broker.tryHold("export") { true } })
+        } finally {
+            process.destroyForcibly()
+        }
     }
 
     @Test
