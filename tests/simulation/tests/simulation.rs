@@ -22,10 +22,11 @@ fn simulate(seeds: Range<u64>, script: Option<Script>) -> Count {
     campaign.count
 }
 
+/// One seed is not enough, because a script can miss its bug with some timings.
 #[test]
 #[ignore = "slow: run `cargo xtask test simulation`"]
 fn every_script_passes() {
-    assert!(Command::new(simulator().0).args(["--light-scripts", "--runs=2"]).status().unwrap().success());
+    assert!(Command::new(simulator().0).args(["--light-scripts", "--runs=3"]).status().unwrap().success());
 }
 
 #[test]

@@ -30,6 +30,8 @@ fn unrelated_paths(suite: &str) -> Vec<&'static str> {
         // It uses the previous release's manual.
         "compatibility" => [NOTES, MANUAL].concat(),
         "rust-slow" | "rust-api" | "release" | "packages" | "shops" | "examples" | "jobs" => NOTES.to_vec(),
+        "status-page" | "fencing" | "python-frameworks" | "node-frameworks" | "go-integrations"
+        | "spring" => NOTES.to_vec(),
         _ => Vec::new(),
     }
 }
