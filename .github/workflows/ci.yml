@@ -26,6 +26,7 @@ jobs:
     timeout-minutes: 30
     steps:
       - uses: actions/checkout@v4
+      - run: rustup toolchain install 1.95 --profile minimal && rustup default 1.95
       - uses: Swatinem/rust-cache@v2
       - run: cargo test --locked
 
@@ -84,6 +85,7 @@ jobs:
     timeout-minutes: 90
     steps:
       - uses: actions/checkout@v4
+      - run: rustup toolchain install 1.95 --profile minimal && rustup default 1.95
       - uses: Swatinem/rust-cache@v2
       - uses: actions/setup-go@v5
         with:
@@ -115,6 +117,7 @@ jobs:
         shell: bash
     steps:
       - uses: actions/checkout@v4
+      - run: rustup toolchain install 1.95 --profile minimal && rustup default 1.95
       - uses: Swatinem/rust-cache@v2
       - run: cargo build --locked --package ticketing-server --package ticketing-cli
         timeout-minutes: 35
@@ -135,7 +138,8 @@ jobs:
           cache: false
       - name: Install tools
         run: |
-          rustup target add x86_64-unknown-linux-musl x86_64-pc-windows-gnu
+          rustup toolchain install 1.95 --profile minimal --target x86_64-unknown-linux-musl,x86_64-pc-windows-gnu
+          rustup default 1.95
           sudo apt-get update
           sudo apt-get install --yes --no-install-recommends gcc-mingw-w64-x86-64-win32 help2man maven ruby
       - uses: Swatinem/rust-cache@v2

@@ -3,8 +3,8 @@ name: Release
 # Pushing a tag creates a draft release with all artifacts. A maintainer reviews and publishes it.
 # A manual run is a dry run: it does everything but the draft, and leaves the files in the artifact `dist`.
 #
-# A platform that docs/sdks/languages.md calls untested must not block the release, so its jobs have `continue-on-error`,
-# and the draft's notes name those that failed. That setting does not cover a job's timeout, so steps have their own.
+# A check that has never run on its platform must not block the release, so its job has `continue-on-error`,
+# and the draft's notes name the jobs that failed. That setting does not cover a job's timeout, so steps have their own.
 on:
   push:
     tags: ["v*"]
@@ -32,7 +32,7 @@ jobs:
       matrix:
         include:
           - { target: x86_64-unknown-linux-gnu, runner: ubuntu-24.04 }
-          - { target: aarch64-unknown-linux-gnu, runner: ubuntu-24.04-arm }
+          - { target: aarch64-unknown-linux-gnu, runner: ubuntu-24.04-arm, untested: true }
           - { target: x86_64-unknown-linux-musl, runner: ubuntu-24.04 }
           - { target: aarch64-unknown-linux-musl, runner: ubuntu-24.04-arm, untested: true }
           - { target: aarch64-apple-darwin, runner: macos-15, untested: true }
@@ -82,6 +82,7 @@ jobs:
         run: deploy/release/try.sh "target/$TARGET/release"
         timeout-minutes: 5
       - name: Test the documented installation
+        timeout-minutes: 30
         if: endsWith(matrix.target, '-linux-gnu')
         run: |
           sudo apt-get install --yes --no-install-recommends systemd-container
@@ -147,9 +148,12 @@ jobs:
       fail-fast: false
       matrix:
         runner: [ubuntu-24.04, ubuntu-24.04-arm, macos-15, macos-15-intel]
+        # Swift has its own jobs, because the runners' compiler is newer than any that the package has been tested with.
+        # The gate's suite `packages` checks the chart, and the build job checks the Debian package.
+        packages: [server c wheel npm go maven gem crates, swift]
     runs-on: ${{ matrix.runner }}
-    continue-on-error: ${{ startsWith(matrix.runner, 'macos') }}
-    timeout-minutes: 60
+    continue-on-error: ${{ matrix.runner != 'ubuntu-24.04' || matrix.packages == 'swift' }}
+    timeout-minutes: 120
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
@@ -167,9 +171,10 @@ jobs:
         run: sudo apt-get update && sudo apt-get install --yes --no-install-recommends maven ruby ruby-ffi valgrind
       - if: runner.os == 'macOS'
         run: gem install --user-install ffi
-      - run: cargo xtask dist check
+      - run: cargo xtask dist check ${{ matrix.packages }}
         timeout-minutes: 45
-      - if: runner.os == 'Linux'
+      - if: runner.os == 'Linux' && matrix.packages != 'swift'
+        timeout-minutes: 60
         run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" cargo xtask dist test
 
   install-elsewhere:

@@ -39,7 +39,8 @@ configure_clients() {
     export PIP_INDEX_URL=$python_registry/simple/ UV_DEFAULT_INDEX=$python_registry/simple/ PIP_DISABLE_PIP_VERSION_CHECK=1
     export TWINE_REPOSITORY_URL=$python_registry TWINE_USERNAME=test TWINE_PASSWORD=test
     export RUBYGEMS_HOST=$other_registry GEM_HOST_API_KEY=test
-    echo ":sources: [$other_registry]" >~/.gemrc
+    # RubyGems 4 crashes on an inline list.
+    printf '%s\n' :sources: "- $other_registry" >~/.gemrc
     printf '%s\n' "registry=$npm_registry" "${npm_registry#http:}/:_authToken=test" \
         audit=false fund=false update-notifier=false loglevel=warn fetch-retries=0 >~/.npmrc
     cat >~/.cargo/config.toml <<END

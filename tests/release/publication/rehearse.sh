@@ -88,7 +88,7 @@ cp "$dist/ticketing-lock-$version.tgz" "$work/files"
 closed=http://127.0.0.1:1
 PIP_INDEX_URL=$closed upload_is_rejected "Connection refused"
 NPM_CONFIG_REGISTRY=$closed upload_is_rejected "npm failed"
-echo ":sources: [$closed]" >"$work/gemrc"
+printf '%s\n' :sources: "- $closed" >"$work/gemrc"
 GEMRC=$work/gemrc upload_is_rejected "ruby failed"
 CARGO_NET_RETRY=0 CARGO_REGISTRIES_LOOPBACK_INDEX=sparse+$closed/ upload_is_rejected "cargo failed"
 
