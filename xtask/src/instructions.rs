@@ -22,6 +22,13 @@ const TOLERANCE: u64 = 3;
 /// difference excludes process startup.
 const PARTS: [(&str, u64); 4] = [("codec", 20_000), ("engine", 20_000), ("session", 100), ("turn", 20_000)];
 
+/// The iteration count of the part `commit`, which has one count for the leader and one for a follower.
+const COMMITS: u64 = 1_000;
+
+/// The system calls of a commit. The simulated kernel implements them in the process, so they must be excluded.
+/// None of them may call another, because that would turn counting on again.
+const SYSTEM_CALLS: [&str; 5] = ["clock_gettime", "epoll_wait", "getsockopt", "recv", "send"];
+
 /// Compares the counts with the baseline.
 pub(crate) fn compare() -> Result<()> {
     require()?;
@@ -82,19 +89,51 @@ fn count() -> Result<String> {
         let thrice = instructions(&program, part, 3 * times)?;
         writeln!(text, "{part} {}", thrice.saturating_sub(once) / (2 * times))?;
     }
+    let (once, thrice) = (node_instructions(&program, COMMITS)?, node_instructions(&program, 3 * COMMITS)?);
+    for ((role, once), thrice) in ["leader", "follower"].into_iter().zip(once).zip(thrice) {
+        writeln!(text, "{role} {}", thrice.saturating_sub(once) / (2 * COMMITS))?;
+    }
     Ok(text)
+}
+
+/// Counts the instructions of the leader, and the average of the two followers.
+fn node_instructions(program: &Path, commits: u64) -> Result<[u64; 2]> {
+    let directory = tempfile::tempdir()?;
+    let mut valgrind = Command::new("valgrind");
+    valgrind.args(["--tool=callgrind", "--separate-threads=yes"]);
+    valgrind.arg(format!("--callgrind-out-file={}", directory.path().join("thread").display()));
+    // In this order, because each toggle resets the initial state.
+    valgrind.args(SYSTEM_CALLS.map(|name| format!("--toggle-collect={name}"))).arg("--collect-atstart=yes");
+    run(valgrind, program, "commit", commits)?;
+    let mut threads = Vec::new();
+    for file in fs::read_dir(directory.path())? {
+        let profile = fs::read_to_string(file?.path())?;
+        if let Some(total) = profile.lines().find_map(|line| line.strip_prefix("totals: ")) {
+            threads.push(total.parse::<u64>()?);
+        }
+    }
+    // Each node has one busy thread, and the leader's is the busiest.
+    threads.sort_unstable();
+    let [.., first, second, leader] = threads[..] else { bail!("valgrind counted fewer than three threads") };
+    Ok([leader, first.midpoint(second)])
 }
 
 /// Counts the instructions of one process.
 fn instructions(program: &Path, part: &str, times: u64) -> Result<u64> {
     let mut valgrind = Command::new("valgrind");
     valgrind.args(["--tool=cachegrind", "--cache-sim=no", "--cachegrind-out-file=/dev/null"]);
-    let output = valgrind.arg(program).args([part, &times.to_string()]).output()?;
-    let stderr = String::from_utf8_lossy(&output.stderr);
-    ensure!(output.status.success(), "{part} ended with {}:\n{stderr}", output.status);
+    let stderr = run(valgrind, program, part, times)?;
     let counted =
         stderr.lines().find_map(|line| line.split_once("refs:")).context("valgrind counted nothing")?;
     Ok(counted.1.trim().replace(',', "").parse()?)
+}
+
+/// Runs a part under valgrind, and returns its standard error.
+fn run(mut valgrind: Command, program: &Path, part: &str, times: u64) -> Result<String> {
+    let output = valgrind.arg(program).args([part, &times.to_string()]).output()?;
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    ensure!(output.status.success(), "{part} ended with {}:\n{stderr}", output.status);
+    Ok(stderr.into_owned())
 }
 
 fn figure(line: &str) -> Result<(&str, u64)> {

@@ -21,7 +21,8 @@ pub(crate) struct Client {
 }
 
 impl Client {
-    pub(crate) async fn connect(address: SocketAddr) -> Result<Self> {
+    /// Also returns the server's leader notice.
+    pub(crate) async fn connect(address: SocketAddr) -> Result<(Self, Vec<u8>)> {
         let stream = TcpStream::connect(address).await?;
         stream.set_nodelay(true)?;
         let mut stream = BufReader::new(stream);
@@ -40,7 +41,7 @@ impl Client {
         line.clear();
         stream.read_until(b'\n', &mut line).await?;
         ensure!(line.first() == Some(&b'L'), "rejected: {}", String::from_utf8_lossy(&line));
-        Ok(Self { stream, decoder: ResponseDecoder::with(Extensions::PLACES) })
+        Ok((Self { stream, decoder: ResponseDecoder::with(Extensions::PLACES) }, line))
     }
 
     /// Closes the connection, and waits until the server has done so too.

@@ -1,6 +1,8 @@
 //! Repeats one part of a server's work. `cargo xtask test instructions` counts the instructions.
 
 mod client;
+#[cfg(all(target_os = "linux", target_env = "gnu", target_pointer_width = "64"))]
+mod cluster;
 
 use std::hint::black_box;
 use std::net::SocketAddr;
@@ -35,6 +37,9 @@ enum Part {
     Session,
     /// A whole in-memory server, plus its client's framing.
     Turn,
+    /// Three in-memory nodes with one caller, which commit once per cycle.
+    #[cfg(all(target_os = "linux", target_env = "gnu", target_pointer_width = "64"))]
+    Commit,
 }
 
 fn main() -> Result<()> {
@@ -44,11 +49,17 @@ fn main() -> Result<()> {
         Part::Engine => engine(times),
         Part::Session => with_server(async |address| {
             for _ in 0..times {
-                Client::connect(address).await?.close().await?;
+                let (client, _) = Client::connect(address).await?;
+                client.close().await?;
             }
             Ok(())
         }),
-        Part::Turn => with_server(async |address| Client::connect(address).await?.cycle(TASKS, times).await),
+        Part::Turn => with_server(async |address| {
+            let (mut client, _) = Client::connect(address).await?;
+            client.cycle(TASKS, times).await
+        }),
+        #[cfg(all(target_os = "linux", target_env = "gnu", target_pointer_width = "64"))]
+        Part::Commit => cluster::commit(times),
     }
 }
 
