@@ -8,13 +8,18 @@ from dataclasses import dataclass
 
 import batch_seller
 import psycopg
+import report
 import results
 import sale
 import seller
 import servers
 
 WAITERS_PER_PROCESS = 20
-SECS, QUICK_SECS = 9, 1
+WAITERS = WAITERS_PER_PROCESS * sale.PROCESSES
+SECS, QUICK_SECS, WARM_UP_SECS = 4, 1, 0.5
+
+#: The lease of the example, and that of a run that kills a process, which is the shortest that etcd grants by default.
+LEASE_SECS, SHORT_LEASE_SECS = 10, 2
 
 #: More than any run sells.
 STOCK = 1_000_000_000
@@ -23,8 +28,17 @@ STOCK = 1_000_000_000
 MIN_GAIN = 10
 
 DATABASE = "PostgreSQL on disk"
-SERVERS = {"Ticketing": "Ticketing cluster", "Redis": "Redis", "PostgreSQL": DATABASE}
-WORKLOADS = {"orders": "Orders in PostgreSQL", "empty": "Empty blocks"}
+
+#: For each system: its server, and whether its writes are fenced. The first word names its client in `batch_seller.py`.
+SYSTEMS = {
+    "Ticketing standalone": ("Ticketing", "yes"),
+    "Redis": ("Redis", "no"),
+    "Ticketing cluster in memory": ("Ticketing cluster in memory", "yes"),
+    "Redlock": ("Redlock", "no"),
+    "Ticketing": ("Ticketing cluster", "yes"),
+    "etcd": ("etcd cluster", "yes"),
+    "PostgreSQL": (DATABASE, "not needed"),
+}
 
 
 @dataclass(frozen=True)
@@ -38,38 +52,65 @@ class Run:
         words = [self.workload, "batched" if self.is_batched else "unbatched", self.failure]
         return f"{self.system}: {', '.join(filter(None, words))}"
 
+    @property
+    def client(self) -> str:
+        return self.system.split()[0]
+
+    @property
+    def is_published(self) -> bool:
+        if self.workload != "orders":
+            return False
+        if self.failure:
+            return self.failure == "killed holder" and self.system in ("Ticketing", "etcd", "PostgreSQL")
+        return self.is_batched or self.system in ("Ticketing", "etcd")
+
+    def row(self) -> report.Row:
+        server, fencing = SYSTEMS[self.system]
+        has_orders = self.workload == "orders"
+        title = f"{WAITERS} buyers wait for one key, and five processes "
+        title += "write their orders to PostgreSQL " if has_orders else "serve them with empty blocks "
+        title += "in batches" if self.is_batched else "one at a time"
+        wait = report.Column("longest_wait_ms", "Longest wait, ms")
+        if self.failure:
+            # The rate would mostly reflect the arbitrary duration of the run.
+            table = report.Table(f"Batched sale with a {self.failure}", "Fenced", (wait,), (sale.RATE, wait))
+        else:
+            table = report.Table(title, "Fenced" if has_orders else "Fencing token", (sale.RATE, wait), (sale.RATE, wait))
+        return report.Row(table, servers.SYSTEMS[server].durability, self.client, WAITERS, fencing)
+
 
 RUNS = [
-    *(Run(system, "orders", is_batched) for is_batched in (False, True) for system in SERVERS),
-    *(Run(system, "orders", True, "killed holder") for system in SERVERS),
+    *(Run(system, "orders", is_batched) for is_batched in (True, False) for system in SYSTEMS),
+    *(Run(system, "orders", True, "killed holder") for system in ("Ticketing standalone", "Redis", "Ticketing", "etcd", "PostgreSQL")),
     *(Run("Ticketing", "orders", True, failure) for failure in ("killed process", "leader crash")),
-    *(Run(system, "empty", is_batched) for is_batched in (False, True) for system in SERVERS),
+    *(Run(system, "empty", is_batched) for is_batched in (True, False) for system in SYSTEMS),
 ]
 
+#: The runs that `check_gain` compares.
+GAIN_RUNS = Run("Ticketing", "empty", True), Run("Ticketing", "empty", False)
 
-def measure(run: Run, secs: int) -> results.BatchSale | None:
-    """Runs on new servers. Returns `None` if they are not installed."""
-    server, has_orders = SERVERS[run.system], run.workload == "orders"
-    needed = {server, DATABASE} if has_orders else {server}
+
+def measure(run: Run, database: str, is_quick: bool) -> results.Sample | None:
+    """Runs on new lock servers and new tables. Returns `None` if the servers are not installed."""
+    server, has_orders, kills_process = SYSTEMS[run.system][0], run.workload == "orders", run.failure in sale.SIGNALS
+    # A kill extends the run by the lease. With polling, the process can need seconds to become the holder.
+    secs = SECS // 2 if run.failure == "killed holder" and run.system != "Redis" else SECS
+    size = sale.Size(lease_secs=SHORT_LEASE_SECS if kills_process else LEASE_SECS, secs=QUICK_SECS if is_quick else secs, warm_up_secs=WARM_UP_SECS)
     nodes: dict[str, subprocess.Popen[bytes]] = {}
-    with servers.start(sorted(needed), nodes) as addresses, tempfile.NamedTemporaryFile("r") as trace:
-        if addresses.keys() != needed:
+    with servers.start({server} - {DATABASE}, nodes) as addresses, tempfile.NamedTemporaryFile("r") as trace:
+        address = database if server == DATABASE else addresses.get(server)
+        if not address:
             return None
-        database = addresses[DATABASE] if has_orders else None
-        if database:
-            create_tables(database)
-        size = sale.Size(lease_secs=batch_seller.LEASE_SECS, secs=secs)
-        plan = seller.Plan(run.system, addresses[server], trace.name, size.lease_secs, 0, WAITERS_PER_PROCESS, 0, 0, None, database, run.is_batched)
+        create_tables(database)
+        plan = seller.Plan(run.client, address, trace.name, size.lease_secs, 0, WAITERS_PER_PROCESS, 0, 0, None, database if has_orders else None, run.is_batched)
         start, end = sale.run(batch_seller.__file__, plan, sale.PROCESSES, run.failure, size, nodes)
-        waiters = WAITERS_PER_PROCESS * sale.PROCESSES
-        survivors = waiters - WAITERS_PER_PROCESS * (run.failure in sale.SIGNALS)
         text = trace.read()
-        row, confirmed = results.read_batch_sale(text, start, int(end - start), survivors)
-        if database:
-            row.violations.extend(results.audit(STOCK, *read_tables(database), confirmed, waiters))
-        if secs > QUICK_SECS:
-            row.violations.extend(check_progress(run, row.timeline, text))
-        return row
+    sample, confirmed = results.read_batch_sale(text, start, int(end - start), WAITERS - WAITERS_PER_PROCESS * kills_process)
+    if has_orders:
+        sample.violations.extend(results.audit(STOCK, *read_tables(database), confirmed, WAITERS))
+    if not is_quick:
+        sample.violations.extend(check_progress(run, sample.timeline, text))
+    return sample
 
 
 def check_progress(run: Run, timeline: list[int], trace: str) -> list[str]:
@@ -84,8 +125,12 @@ def check_progress(run: Run, timeline: list[int], trace: str) -> list[str]:
 
 def create_tables(address: str) -> None:
     with psycopg.connect(f"postgresql://test@{address}/postgres") as db:
+        db.execute("DROP TABLE IF EXISTS ticketing_fence, stock, orders")
         db.execute((batch_seller.EXAMPLE / "tables.sql").read_bytes())
         db.execute("UPDATE stock SET remaining = %s", [STOCK])
+        db.commit()
+        # Otherwise, a periodic checkpoint would slow down an arbitrary run.
+        db.execute("CHECKPOINT")
 
 
 def read_tables(address: str) -> tuple[int, dict[str, int]]:
@@ -95,36 +140,6 @@ def read_tables(address: str) -> tuple[int, dict[str, int]]:
         return remaining, orders or {}
 
 
-def gain(run: Run, rows: dict[Run, results.BatchSale]) -> float | None:
-    """The rate of a healthy batched run over that of the unbatched one, if both were measured."""
-    unbatched = rows.get(Run(run.system, run.workload, False))
-    if run in rows and run.is_batched and not run.failure and unbatched and unbatched.per_sec:
-        return rows[run].per_sec / unbatched.per_sec
-    return None
-
-
-def failures(rows: dict[Run, results.BatchSale], is_quick: bool) -> list[str]:
-    found = [f"{run}: {violation}" for run, row in rows.items() for violation in row.violations]
-    required = Run("Ticketing", "empty", True)
-    if not is_quick and (ratio := gain(required, rows)) is not None and ratio < MIN_GAIN:
-        found.append(f"{required}: the gain is {ratio:.2f}, and must be at least {MIN_GAIN}")
-    return found
-
-
-def table(rows: dict[Run, results.BatchSale]) -> str:
-    lines = ["| run | sales | sales/s | gain | longest wait | errors | checks |", "|---|--:|--:|--:|--:|---|---|"]
-    for run, row in rows.items():
-        errors = ", ".join(f"{count:,} `{kind}`" for kind, count in row.errors.items()) or "0"
-        ratio = gain(run, rows)
-        cells = [f"{sum(row.timeline):,}", f"{row.per_sec:,.0f}", "" if ratio is None else f"{ratio:.1f}×"]
-        cells += [f"{row.longest_wait_secs:.2f} s", errors, "FAILED" if row.violations else "passed"]
-        lines.append(f"| {run} | {' | '.join(cells)} |")
-    return "\n".join(lines)
-
-
-def sections(rows: dict[Run, results.BatchSale]) -> dict[str, dict[str, results.BatchSale]]:
-    """The rows of the plot, under the title of their workload."""
-    found: dict[str, dict[str, results.BatchSale]] = {}
-    for run, row in rows.items():
-        found.setdefault(WORKLOADS[run.workload], {})[str(run).replace(f"{run.workload}, ", "")] = row
-    return found
+def check_gain(batched: report.Row, unbatched: report.Row) -> list[str]:
+    gain = report.ratio(batched, unbatched, "per_sec")
+    return [f"the gain of batching is {gain}, and must be at least {MIN_GAIN}"] if gain and gain.median < MIN_GAIN else []

@@ -4,35 +4,70 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import functools
 import itertools
 import json
 import os
 import signal
 import sys
 from collections.abc import AsyncIterator, Awaitable, Callable
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import asyncpg
-import redis.asyncio
 import ticketing
-from seller import KEY, Plan, Seller
+from seller import KEY, Plan, Seller, etcd
 
 EXAMPLE = Path(__file__).resolve().parents[2] / "examples/batching"
 sys.path.insert(0, str(EXAMPLE / "python"))
 
+import batcher  # noqa: E402
 import seats  # noqa: E402
-from batcher import LEASE_SECS, WAIT_SECS, Batcher  # noqa: E402
 
 Seats = list[int | None]
 
 
 class RedisLock:
     def __init__(self, address: str) -> None:
+        import redis.asyncio
+
         self._client = redis.asyncio.Redis.from_url(f"redis://{address}")
 
     def hold(self, key: str, wait: float, lease: float, **_: float) -> contextlib.AbstractAsyncContextManager[object]:
         return self._client.lock(key, lease, blocking_timeout=wait)
+
+
+class Redlock:
+    def __init__(self, addresses: str) -> None:
+        import pottery
+        import redis.asyncio
+
+        masters = {redis.asyncio.Redis.from_url(f"redis://{address}") for address in addresses.split(",")}
+        self._create = functools.partial(pottery.AIORedlock, masters=masters)
+
+    def hold(self, key: str, wait: float, lease: float, **_: float) -> contextlib.AbstractAsyncContextManager[object]:
+        return self._create(key=key, auto_release_time=lease, context_manager_timeout=wait)
+
+
+class EtcdLock:
+    """Each concurrent caller has a session, and a thread for its blocking requests."""
+
+    def __init__(self, plan: Plan, callers: int) -> None:
+        self._sessions = [etcd(plan) for _ in range(callers)]
+        asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(callers))
+
+    @contextlib.asynccontextmanager
+    async def hold(self, key: str, wait: float, **_: float) -> AsyncIterator[SimpleNamespace]:
+        """Yields the attributes that Ticketing's guard needs, so that both systems pay for the same fencing check."""
+        session, held = self._sessions.pop(), contextlib.ExitStack()
+        held.callback(self._sessions.append, session)
+        try:
+            revision = await asyncio.to_thread(held.enter_context, session(wait))
+            yield SimpleNamespace(key=key, token=revision, domain="e" * 32)
+        finally:
+            await asyncio.to_thread(held.close)
 
 
 class AdvisoryLock:
@@ -63,8 +98,9 @@ async def create_pool(address: str, size: int) -> asyncpg.Pool:
 
 async def connect(plan: Plan) -> tuple[Any, Callable[[Any, list[str]], Awaitable[Seats]]]:
     """Returns an object with `hold`, and the function that writes orders under it."""
+    callers = 1 if plan.is_batched else plan.waiters
     if plan.client == "PostgreSQL":
-        pool = await create_pool(plan.address, 1 if plan.is_batched else plan.waiters)
+        pool = await create_pool(plan.address, callers)
         return AdvisoryLock(pool), lambda db, order_ids: seats.assign(db, order_ids)
     if plan.database:
         pool = await create_pool(plan.database, 1)
@@ -72,12 +108,14 @@ async def connect(plan: Plan) -> tuple[Any, Callable[[Any, list[str]], Awaitable
         broker = ticketing.TicketBroker(plan.address, only_configured=True)
         await broker.wait_ready()
         return broker, lambda ticket, order_ids: seats.sell(pool, ticket, order_ids)
+    if plan.client == "etcd":
+        return EtcdLock(plan, callers), lambda grant, order_ids: seats.sell(pool, grant, order_ids)
 
     async def sell_unfenced(_: object, order_ids: list[str]) -> Seats:
         async with pool.acquire() as db, db.transaction():
             return await seats.assign(db, order_ids)
 
-    return RedisLock(plan.address), sell_unfenced
+    return Redlock(plan.address) if plan.client == "Redlock" else RedisLock(plan.address), sell_unfenced
 
 
 def die_before_next_commit(seller: Seller) -> None:
@@ -100,7 +138,7 @@ async def main(plan: Plan) -> None:
         return sold
 
     async def submit_alone(order_id: str) -> int | None:
-        async with lock.hold(KEY, wait=WAIT_SECS, lease=LEASE_SECS, keep=LEASE_SECS) as grant:
+        async with lock.hold(KEY, wait=batcher.WAIT_SECS, lease=plan.lease_secs, keep=plan.lease_secs) as grant:
             return (await write(grant, [order_id]))[0]
 
     def flush() -> None:
@@ -124,7 +162,8 @@ async def main(plan: Plan) -> None:
             number += 1
 
     lock, sell = await connect(plan)
-    submit = Batcher(lock, KEY, write).submit if plan.is_batched else submit_alone
+    batcher.LEASE_SECS = plan.lease_secs
+    submit = batcher.Batcher(lock, KEY, write).submit if plan.is_batched else submit_alone
     loop, numbers, confirmed = asyncio.get_running_loop(), itertools.count(), list[str]()
     seller = Seller(plan)
     loop.add_signal_handler(signal.SIGUSR2, die_before_next_commit, seller)

@@ -20,6 +20,7 @@ from dataclasses import dataclass
 import results
 import seller
 import servers
+from report import Column, Row, Table
 
 PROCESSES = 5
 
@@ -31,16 +32,21 @@ class Size:
     lease_secs: int = 30
     #: The duration of a run. A failure occurs after a third of it, and one of a process adds a lease.
     secs: float = 15
+    warm_up_secs: float = 0
 
 
+#: The waiters arrive during the warm-up. These runs never sell out, so the queue keeps its length.
+SHORT_QUEUE = Size(buyers=sys.maxsize, secs=2, warm_up_secs=0.5)
+LONG_QUEUE = Size(buyers=sys.maxsize, secs=3, warm_up_secs=3)
 QUICK = Size(buyers=5_000, waiters=250, lease_secs=2, secs=1.5)
 
 #: For each system: its server, its client in `seller.py`, and the waiters that it sustains. PostgreSQL has 100
 #: connections. The runs with 5,000 waiters show why Redis and etcd get no more.
 SYSTEMS = {
-    "Ticketing": ("Ticketing cluster", "ticketing", Size.waiters),
+    "Ticketing standalone": ("Ticketing", "ticketing", Size.waiters),
     "Redis": ("Redis", "redis_py", 1_000),
     "PostgreSQL": ("PostgreSQL", "psycopg", 95),
+    "Ticketing": ("Ticketing cluster", "ticketing", Size.waiters),
     "etcd": ("etcd cluster", "etcd", 1_000),
 }
 
@@ -52,24 +58,55 @@ SIGNALS = {
     "blocked event loop": signal.SIGUSR1,
 }
 
-#: The number of waiters in the runs that show the cost of a long queue.
-QUEUES = {"one buyer at a time": 1, "100 waiters": 100, "5,000 waiters": 5_000}
+#: The number of waiters in each scenario that has no failure.
+QUEUES = {"one buyer at a time": 1, **{f"healthy, {waiters:,} waiters": waiters for waiters in (95, 100, 1_000, 5_000, 50_000)}}
 
-COMPARED = ("healthy", "overloaded", "killed holder")
+RATE, STALL = Column("per_sec", "Sales per second", has_ratio=True), Column("longest_stall_ms", "Longest stall, ms")
 
-#: Each system with each of its scenarios.
+
+@dataclass(frozen=True)
+class Run:
+    system: str
+    scenario: str
+    is_published: bool = False
+
+    def __str__(self) -> str:
+        return f"{self.system}: {self.scenario}"
+
+    @property
+    def waiters(self) -> int:
+        waiters = QUEUES.get(self.scenario, SYSTEMS[self.system][2])
+        return min(waiters, 2_000) if self.scenario == "overloaded" else waiters
+
+    def row(self) -> Row:
+        server, client, _ = SYSTEMS[self.system]
+        title = "Sale opening" if self.scenario in QUEUES else f"Sale opening, {self.scenario}"
+        table = Table(title, "Fencing token", (RATE, STALL, Column("most_overtaken", "Overtaken by")), (RATE, STALL))
+        return Row(table, servers.SYSTEMS[server].durability, self.system.split()[0], self.waiters, "yes" if client in ("ticketing", "etcd") else "no")
+
+
 RUNS = [
-    ("Ticketing", "one buyer at a time"),
-    *(("Ticketing", name) for name in ("100 waiters", "healthy", "overloaded", *SIGNALS, "partition", "leader crash")),
-    *((system, name) for system in ("Redis", "etcd") for name in ("100 waiters", "5,000 waiters", *COMPARED)),
-    *(("PostgreSQL", name) for name in COMPARED),
+    *(
+        Run(system, f"healthy, {waiters:,} waiters", is_published=waiters == 1_000 or (waiters == 100 and "Redis" in pair))
+        for pair in (("Ticketing standalone", "Redis"), ("Ticketing", "etcd"))
+        for waiters in (100, 1_000, 5_000)
+        for system in pair
+    ),
+    Run("Ticketing", "healthy, 50,000 waiters", is_published=True),
+    Run("Ticketing", "one buyer at a time"),
+    Run("PostgreSQL", "healthy, 95 waiters"),
+    *(Run("Ticketing", name) for name in ("overloaded", *SIGNALS, "partition", "leader crash")),
+    *(Run(system, name) for name in ("overloaded", "killed holder") for system in ("etcd", "Redis", "PostgreSQL")),
 ]
 
 
-def measure(system: str, scenario: str, size: Size) -> results.Sale | None:
+def measure(selected: Run, is_quick: bool) -> results.Sample | None:
     """Runs one scenario on new servers. Returns `None` if they are not installed."""
-    server, client, max_waiters = SYSTEMS[system]
-    waiters = min(QUEUES.get(scenario, max_waiters), size.waiters)
+    server, client, _ = SYSTEMS[selected.system]
+    scenario = selected.scenario
+    healthy = SHORT_QUEUE if selected.waiters <= 100 else LONG_QUEUE
+    size = QUICK if is_quick else healthy if scenario in QUEUES else Size()
+    waiters = min(selected.waiters, size.waiters)
     count = min(PROCESSES, waiters)
     # The other systems need a connection for each waiter.
     _, max_files = resource.getrlimit(resource.RLIMIT_NOFILE)
@@ -81,28 +118,30 @@ def measure(system: str, scenario: str, size: Size) -> results.Sale | None:
         plan = seller.Plan(client, addresses[server], trace.name, size.lease_secs, size.buyers // count, waiters // count, 0, 0, None)
         if scenario == "overloaded":
             # A thousand buyers a second, each of whom needs the lock for 10 ms.
-            plan = dataclasses.replace(plan, interval_secs=count / 1000, work_secs=0.01, budget_secs=1, waiters=min(plan.waiters, 400))
+            plan = dataclasses.replace(plan, interval_secs=count / 1000, work_secs=0.01, budget_secs=1)
         start, end = run(seller.__file__, plan, count, scenario, size, nodes)
         text = trace.read()
     sale = results.read_sale(text, start, end)
     if sale.violations:
         with tempfile.NamedTemporaryFile("w", prefix="ticketing-sale-", suffix=".trace", delete=False) as kept:
             kept.write(text)
-        print(f"{system}, {scenario}: mutual exclusion violations: {sale.violations}; see {kept.name}", file=sys.stderr)
+        print(f"{selected}: {sale.violations[0]}; see {kept.name}", file=sys.stderr)
     return sale
 
 
 def run(script: str, plan: seller.Plan, count: int, scenario: str, size: Size, nodes: dict[str, subprocess.Popen[bytes]]) -> tuple[float, float]:
-    """Returns the times at which the sale opened and ended."""
+    """Returns the times at which the measurement started and ended."""
     with contextlib.ExitStack() as stack:
         is_cut, first = threading.Event(), plan
         if scenario == "partition":
             first = dataclasses.replace(plan, address=",".join(stack.enter_context(relay(it, is_cut)) for it in nodes))
         processes = [stack.enter_context(start_seller(script, it)) for it in [first, *[plan] * (count - 1)]]
-        start = time.monotonic()
+        if not all(process.stdout and process.stdout.readline() for process in processes):
+            raise SystemExit(f"{plan.client}: a process did not start")
+        start = time.monotonic() + size.warm_up_secs
         for process in processes:
             print(file=process.stdin, flush=True)
-        time.sleep(size.secs / 3)
+        time.sleep(size.warm_up_secs + size.secs / 3)
         is_cut.set()
         if scenario in SIGNALS:
             processes[0].send_signal(SIGNALS[scenario])
@@ -123,8 +162,6 @@ def start_seller(script: str, plan: seller.Plan) -> Iterator[subprocess.Popen[st
     command = [sys.executable, script, json.dumps(dataclasses.asdict(plan))]
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:
         try:
-            if not (process.stdout and process.stdout.readline()):
-                raise SystemExit(f"{plan.client}: a process did not start")
             yield process
         finally:
             process.kill()
@@ -160,12 +197,3 @@ def relay(target: str, is_cut: threading.Event) -> Iterator[str]:
     with socket.create_server(("127.0.0.1", 0)) as listener, contextlib.ExitStack() as stack:
         threading.Thread(target=serve, daemon=True).start()
         yield f"127.0.0.1:{listener.getsockname()[1]}"
-
-
-def table(rows: dict[str, results.Sale]) -> str:
-    lines = ["| run | sales | sales/s | longest stall | errors | overtaken by |", "|---|--:|--:|--:|---|--:|"]
-    for name, row in rows.items():
-        errors = ", ".join(f"{count:,} `{kind}`" for kind, count in row.errors.items()) or "0"
-        cells = [f"{sum(row.timeline):,}", f"{row.per_sec:,.0f}", f"{row.longest_stall_secs:.1f} s", errors, f"{row.most_overtaken:,}"]
-        lines.append(f"| {name} | {' | '.join(cells)} |")
-    return "\n".join(lines)

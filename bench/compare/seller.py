@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import functools
 import json
 import os
 import signal
@@ -114,6 +115,8 @@ def redis_py(plan: Plan) -> Lock:
     import redis
 
     client = redis.Redis.from_url(f"redis://{plan.address}")
+    # Connect before the sale opens, as the other clients do.
+    client.ping()
 
     @contextlib.contextmanager
     def lock(timeout_secs: float) -> Iterator[None]:
@@ -147,8 +150,18 @@ def psycopg(plan: Plan) -> Lock:
     return lock
 
 
+@functools.cache
+def etcd_leader(addresses: str) -> str:
+    """Like Ticketing's client, etcd's sends its requests directly to the leader."""
+    for address in addresses.split(","):
+        status = Etcd(address).call("maintenance/status")
+        if status["leader"] == status["header"]["member_id"]:
+            return address
+    raise SystemExit("etcd has no leader")
+
+
 def etcd(plan: Plan) -> Lock:
-    address = plan.address.split(",")[0]
+    address = etcd_leader(plan.address)
     session = Etcd(address, plan.lease_secs)
 
     def renew() -> None:
@@ -160,11 +173,11 @@ def etcd(plan: Plan) -> Lock:
                 connection.call("lease/keepalive", ID=session.lease)
 
     @contextlib.contextmanager
-    def lock(timeout_secs: float) -> Iterator[None]:
+    def lock(timeout_secs: float) -> Iterator[int]:
         nonlocal session
         try:
-            with session.lock(KEY, timeout_secs):
-                yield
+            with session.lock(KEY, timeout_secs) as revision:
+                yield revision
         except TimeoutError:
             # The request may have been granted, so its lease must end.
             expired, session = session, Etcd(address, plan.lease_secs)

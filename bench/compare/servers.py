@@ -26,6 +26,7 @@ Node = tuple[databases.Server, int]
 
 @dataclass(frozen=True)
 class System:
+    durability: str
     #: Yields each node as it starts, so that it is stopped even if a later one fails.
     start: Callable[[Path], Iterable[Node]]
     is_installed: Callable[[], bool]
@@ -41,19 +42,25 @@ def ticketing(root: Path, *flags: str) -> tuple[databases.Server, int]:
     return databases.Server(directory, command, port, databases.sends_greeting, signal.SIGTERM, user=None), port
 
 
-def ticketing_cluster(root: Path) -> Iterator[Node]:
+def ticketing_cluster(root: Path, *flags: str) -> Iterator[Node]:
     clients, peers, admins = node_ports(3, kinds=3)
     members = ",".join(f"n{n}=127.0.0.1:{peers[n]}@127.0.0.1:{clients[n]}" for n in range(3))
-    secret = root / "peer-secret"
+    secret = root / f"peer-secret-{peers[0]}"
     secret.touch(0o600)
     secret.write_text(secrets.token_hex(32))
     for n, port in enumerate(clients):
         directory = root / f"ticketing-{port}"
         directory.mkdir()
         command = [databases.program("ticketing-server"), f"--cluster={members}", f"--slot=n{n}", f"--peer-secret-file={secret}"]
-        command += ["--data-dir=data", f"--admin=127.0.0.1:{admins[n]}", *(["--init", "--restart-grace=0"] if n == 0 else [])]
+        command += [*flags, f"--admin=127.0.0.1:{admins[n]}", *(["--init", "--restart-grace=0"] if n == 0 else [])]
         yield databases.Server(directory, command, port, lambda _: True, signal.SIGKILL, user=None), port
     wait_until_healthy("Ticketing", admins, "/readyz")
+
+
+def redlock(root: Path) -> Iterator[Node]:
+    """Three independent Redis servers."""
+    for n in range(3):
+        yield databases.redis(databases.make_directory(root, f"redlock-{n}"))
 
 
 def durable_postgresql(root: Path) -> Node:
@@ -62,7 +69,8 @@ def durable_postgresql(root: Path) -> Node:
     initdb = [databases.program("initdb"), "--pgdata=data", "--username=test", "--auth=trust", "--locale=C.UTF-8"]
     subprocess.run(initdb, cwd=directory, user=databases.USER, check=True, stdout=subprocess.DEVNULL)
     address = ["-h", "127.0.0.1", "-p", str(port)]
-    command = [databases.program("postgres"), "-D", "data", "-k", "", "--max_connections=120", *address]
+    # The runs share this server, and autovacuum would affect only some of them.
+    command = [databases.program("postgres"), "-D", "data", "-k", "", "--max_connections=120", "--autovacuum=off", *address]
     probe = [databases.program("pg_isready"), "--quiet", *address]
     return databases.Server(directory, command, port, lambda _: subprocess.call(probe) == 0, signal.SIGQUIT), port
 
@@ -115,16 +123,23 @@ def has(*names: str) -> bool:
 
 OURS = (lambda: has("ticketing-server"), "cargo xtask compare builds it")
 ETCD = (lambda: has("etcd"), "cargo xtask compare builds it with Go")
+REDIS = (lambda: has("redis-server", "redis-check-rdb"), "Debian: apt install redis-server")
+
+ONE_IN_MEMORY, ONE_ON_DISK = "One server in memory", "One server on disk"
+THREE_IN_MEMORY, THREE_ON_DISK = "Three nodes in memory", "Three nodes on disk"
+
 SYSTEMS = {
-    "Ticketing": System(lambda root: [ticketing(root)], *OURS),
-    "Ticketing on disk": System(lambda root: [ticketing(root, "--data-dir", "data")], *OURS),
-    "Ticketing cluster": System(ticketing_cluster, *OURS),
-    "Redis": System(lambda root: [databases.redis(root)], lambda: has("redis-server", "redis-check-rdb"), "Debian: apt install redis-server"),
-    "PostgreSQL": System(lambda root: [databases.postgresql(root)], lambda: has("initdb"), "Debian: apt install postgresql"),
-    "PostgreSQL on disk": System(lambda root: [durable_postgresql(root)], lambda: has("initdb"), "Debian: apt install postgresql"),
-    "ZooKeeper": System(lambda root: [zookeeper(root)], lambda: has("java") and ZOOKEEPER.exists(), "Debian: apt install zookeeper"),
-    "etcd": System(lambda root: etcd(root, 1), *ETCD),
-    "etcd cluster": System(lambda root: etcd(root, 3), *ETCD),
+    "Ticketing": System(ONE_IN_MEMORY, lambda root: [ticketing(root)], *OURS),
+    "Ticketing on disk": System(ONE_ON_DISK, lambda root: [ticketing(root, "--data-dir", "data")], *OURS),
+    "Ticketing cluster in memory": System(THREE_IN_MEMORY, ticketing_cluster, *OURS),
+    "Ticketing cluster": System(THREE_ON_DISK, lambda root: ticketing_cluster(root, "--data-dir=data"), *OURS),
+    "Redis": System(ONE_IN_MEMORY, lambda root: [databases.redis(root)], *REDIS),
+    "Redlock": System(THREE_IN_MEMORY, redlock, *REDIS),
+    "PostgreSQL": System(ONE_IN_MEMORY, lambda root: [databases.postgresql(root)], lambda: has("initdb"), "Debian: apt install postgresql"),
+    "PostgreSQL on disk": System("The database's own lock", lambda root: [durable_postgresql(root)], lambda: has("initdb"), "Debian: apt install postgresql"),
+    "ZooKeeper": System(ONE_ON_DISK, lambda root: [zookeeper(root)], lambda: has("java") and ZOOKEEPER.exists(), "Debian: apt install zookeeper"),
+    "etcd": System(ONE_ON_DISK, lambda root: etcd(root, 1), *ETCD),
+    "etcd cluster": System(THREE_ON_DISK, lambda root: etcd(root, 3), *ETCD),
 }
 
 

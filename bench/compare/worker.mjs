@@ -13,11 +13,14 @@ const require = createRequire(import.meta.url);
 /** The lease TTL of the other clients, which is longer than any round. */
 const LEASE_SECS = 60;
 
+/** The duration of each workload's unmeasured run, as a fraction of the measured one. The JIT compiler needs it. */
+const WARM_UP = 0.5;
+
 const version = (name) => `${name} ${require(`${name}/package.json`).version}`;
 
 async function ticketing(address) {
   const { TicketBroker } = await import('ticketing');
-  const broker = new TicketBroker({ addrs: [address] });
+  const broker = new TicketBroker({ addrs: address.split(',') });
   return {
     versions: version('ticketing'),
     hold: (key, work) => broker.hold(key, work),
@@ -42,19 +45,22 @@ async function redlock(address, options = {}) {
   };
 }
 
-async function redisSemaphore(address) {
-  const [{ default: Redis }, { Mutex }] = await Promise.all([import('ioredis'), import('redis-semaphore')]);
-  const redis = new Redis(`redis://${address}`, { enableAutoPipelining: true });
+/** Uses the Redlock algorithm if there are several servers. */
+async function redisSemaphore(addresses) {
+  const [{ default: Redis }, { Mutex, RedlockMutex }] = await Promise.all([import('ioredis'), import('redis-semaphore')]);
+  const servers = addresses.split(',').map((address) => new Redis(`redis://${address}`, { enableAutoPipelining: true }));
+  const [redis] = servers;
+  const options = { lockTimeout: LEASE_SECS * 1000, acquireTimeout: Infinity };
   const [, server] = /redis_version:(\S+)/.exec(await redis.info('server'));
   return {
     versions: `${version('redis-semaphore')}, Redis ${server}`,
     async hold(key, work) {
-      const mutex = new Mutex(redis, key, { lockTimeout: LEASE_SECS * 1000, acquireTimeout: Infinity });
+      const mutex = servers.length > 1 ? new RedlockMutex(servers, key, options) : new Mutex(redis, key, options);
       await mutex.acquire();
       await work();
       await mutex.release();
     },
-    close: () => redis.quit(),
+    close: () => Promise.all(servers.map((each) => each.quit())),
   };
 }
 
@@ -121,6 +127,8 @@ const [tasks, keys, secs] = [values.tasks, values.keys, values.secs].map(Number)
 const client = await CLIENTS[name](address);
 // The first lock may have to connect.
 await client.hold('compare-warm-up', pause);
+await measure(client, tasks, tasks, secs * WARM_UP);
+await measure(client, tasks, keys, secs * WARM_UP);
 const alone = await measure(client, tasks, tasks, secs);
 const contended = await measure(client, tasks, keys, secs);
 await client.close();

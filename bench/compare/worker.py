@@ -25,6 +25,9 @@ from typing import Any
 #: The lease TTL of the other clients, which is longer than any round.
 LEASE_SECS = 60
 
+#: The duration of each workload's unmeasured run, as a fraction of the measured one.
+WARM_UP = 0.2
+
 #: Returns the context manager that holds a key.
 Lock = Callable[[str], AbstractContextManager[Any]]
 
@@ -128,12 +131,13 @@ class Etcd:
         return response  # type: ignore[no-any-return]
 
     @contextlib.contextmanager
-    def lock(self, name: str, timeout_secs: float | None = None) -> Iterator[None]:
+    def lock(self, name: str, timeout_secs: float | None = None) -> Iterator[int]:
+        """Yields the revision at the grant, which is a fencing token."""
         self._connection.sock.settimeout(timeout_secs)
         held = self.call("lock/lock", name=base64.b64encode(name.encode()).decode(), lease=self.lease)
         self._connection.sock.settimeout(None)
         try:
-            yield
+            yield int(held["header"]["revision"])
         finally:
             self.call("lock/unlock", key=held["key"])
 
@@ -224,6 +228,8 @@ def main() -> None:
     arguments = parser.parse_args()
     tasks, secs = arguments.tasks, arguments.secs
     with CLIENTS[arguments.client](arguments.address) as (lock, versions):
+        for keys in (tasks, arguments.keys):
+            measure(lock, tasks, keys, secs * WARM_UP)
         report = {
             "versions": versions,
             "alone": measure(lock, tasks, tasks, secs),

@@ -38,6 +38,8 @@ pub(crate) fn run(args: &[String]) -> Result<()> {
     // Not `Venv::command`: paths in `args` are relative to the caller's directory.
     let mut compare = Command::new(venv.program("python"));
     compare.arg(paths::root().join("bench/compare/run.py")).args(args).stdin(Stdio::null());
+    // Packages are installed without bytecode, so each worker would compile them again.
+    compare.env_remove("PYTHONDONTWRITEBYTECODE");
     // Without micromamba, the installed Node.js runs. The results name the version.
     if has_node && NODE_LTS.require().is_ok() {
         compare.env("COMPARE_NODE", NODE_LTS.install()?);

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/go-redsync/redsync/v4"
+	redsyncredis "github.com/go-redsync/redsync/v4/redis"
 	"github.com/go-redsync/redsync/v4/redis/goredis/v9"
 	"github.com/redis/go-redis/v9"
 
@@ -44,15 +45,21 @@ func connectTicketing(address string, _ int) client {
 	}}
 }
 
-func connectRedsync(address string, tasks int, options ...redsync.Option) client {
-	// With the default pool size, tasks would wait for a connection.
-	server := redis.NewClient(&redis.Options{Addr: address, PoolSize: tasks})
-	info, err := server.InfoMap(context.Background(), "server").Result()
-	check(err)
-	locks := redsync.New(goredis.NewPool(server))
+// connectRedsync uses the Redlock algorithm, on one server or on several.
+func connectRedsync(addresses string, tasks int, options ...redsync.Option) client {
+	var pools []redsyncredis.Pool
+	var version string
+	for address := range strings.SplitSeq(addresses, ",") {
+		// With the default pool size, tasks would wait for a connection.
+		server := redis.NewClient(&redis.Options{Addr: address, PoolSize: tasks})
+		info, err := server.InfoMap(context.Background(), "server").Result()
+		check(err)
+		pools, version = append(pools, goredis.NewPool(server)), info["Server"]["redis_version"]
+	}
+	locks := redsync.New(pools...)
 	// By default, an acquire fails after 32 attempts.
 	options = append(options, redsync.WithExpiry(lease), redsync.WithTries(math.MaxInt))
-	versions := "redsync " + moduleVersion("github.com/go-redsync/redsync/v4") + ", Redis " + info["Server"]["redis_version"]
+	versions := "redsync " + moduleVersion("github.com/go-redsync/redsync/v4") + ", Redis " + version
 	return client{versions, func(key string, work func()) {
 		mutex := locks.NewMutex(key, options...)
 		check(mutex.Lock())

@@ -17,6 +17,9 @@ import (
 	"time"
 )
 
+// warmUp is the duration of each workload's unmeasured run, as a fraction of the measured one.
+const warmUp = 0.2
+
 // A key is one lock and its observations.
 type key struct {
 	name              string
@@ -83,6 +86,8 @@ func main() {
 	c := clients[os.Args[1]](os.Args[2], *tasks)
 	// The first lock may have to connect.
 	c.hold("compare-warm-up", func() {})
+	measure(c, *tasks, *tasks, *secs*warmUp)
+	measure(c, *tasks, *keys, *secs*warmUp)
 	alone := measure(c, *tasks, *tasks, *secs)
 	contended := measure(c, *tasks, *keys, *secs)
 	check(json.NewEncoder(os.Stdout).Encode(map[string]any{"versions": c.versions, "alone": alone, "contended": contended}))

@@ -16,6 +16,7 @@ from support import BIN
 sys.path.insert(0, str(ROOT / "bench" / "compare"))
 
 import batch_sale  # noqa: E402
+import report  # noqa: E402
 import results  # noqa: E402
 import worker  # noqa: E402
 
@@ -34,16 +35,16 @@ def compare(*options: str | Path) -> Any:
 
 def test_every_system_grants_locks(tmp_path: Path) -> None:
     plot = tmp_path / "compare.svg"
-    rows = compare("--plot", plot)["rows"]
-    assert {row["system"] for row in rows} >= {"Ticketing", "Ticketing on disk", "Redis", "PostgreSQL", "etcd"}
+    rows = compare("--only=Python", "--only=Node", "--plot", plot)["rows"]
+    assert {row["system"] for row in rows} >= {"Ticketing", "Ticketing on disk", "Redis", "Redlock", "PostgreSQL", "etcd"}
     assert {row["language"] for row in rows} == {"Python", "Node"}
     assert all(row["longest_wait_ms"] > 0 for row in rows)
-    assert plot.read_text().count("<circle") == 3 * len(rows)
+    assert plot.read_text().count('class="range"') == 2 * len(rows)
 
 
 def test_two_holders_of_one_lock_are_counted() -> None:
     measured = worker.measure(lambda key: nullcontext(), tasks=8, keys=1, secs=0.2)
-    assert results.violations({"alone": measured, "contended": measured}) > 0
+    assert results.read({"alone": measured, "contended": measured, "versions": ""}).violations
 
 
 def test_overtaken_counts_fifo_violations() -> None:
@@ -53,18 +54,23 @@ def test_overtaken_counts_fifo_violations() -> None:
 
 
 def test_overlapping_sales_are_counted_by_their_order_alone() -> None:
-    def violations(*events: str) -> int:
+    def violations(*events: str) -> list[str]:
         return results.read_sale("".join(f"{event} 0.5 0\n" for event in events), 0, 1).violations
 
-    assert violations("enter killed", "enter a", "exit a", "enter b", "exit b") == 0
-    assert violations("enter a", "enter b", "exit a", "exit b") == 1
-    assert violations("enter a", "enter b", "exit b", "exit a") == 1
+    assert violations("enter killed", "enter a", "exit a", "enter b", "exit b") == []
+    assert violations("enter a", "enter b", "exit a", "exit b") == ["mutual exclusion violations: 1"]
+    assert violations("enter a", "enter b", "exit b", "exit a") == ["mutual exclusion violations: 1"]
 
 
 def test_every_system_sells_orders_and_batches(tmp_path: Path) -> None:
     plot = tmp_path / "sale.svg"
-    rows = compare("--sale", "--only=orders, unbatched", "--only=empty, batched", "--plot", plot)
-    assert len(rows) == plot.read_text().count("<path") == 6
+    systems = "Ticketing", "Redis", "PostgreSQL"
+    runs = [f"--only={system}: {workload}" for system in systems for workload in ("orders, unbatched", "empty, batched")]
+    options = "--sale", *runs, f"--results={tmp_path / 'results.jsonl'}"
+    rows = compare(*options)
+    assert compare(*options, "--redraw", "--plot", plot) == rows
+    assert len(rows) == len(runs)
+    assert plot.read_text().count('class="range"') == 2 * len(systems)
     assert not any(row["errors"] for row in rows.values())
     assert all(row["per_sec"] > 0 for row in rows.values())
 
@@ -82,13 +88,25 @@ def test_the_audit_finds_each_kind_of_damage() -> None:
 
 def test_the_longest_wait_includes_a_starved_waiter() -> None:
     trace = "confirmed - 1 a/0=9,b/0=8\nconfirmed - 3 a/1=7\n"
-    assert [results.read_batch_sale(trace, 0, 4, survivors)[0].longest_wait_secs for survivors in (1, 2, 3)] == [2, 3, 4]
+    assert [results.read_batch_sale(trace, 0, 4, survivors)[0].figures["longest_wait_ms"] for survivors in (1, 2, 3)] == [2000, 3000, 4000]
+
+
+def sale_row(system: str, *rates: float) -> report.Row:
+    row = batch_sale.Run(system, "orders", True).row()
+    row.samples = {number: results.Sample({"per_sec": rate, "longest_wait_ms": 1}) for number, rate in enumerate(rates)}
+    return row
+
+
+def test_a_ratio_pairs_the_rounds_of_one_durability_class() -> None:
+    rows = [sale_row("Ticketing", 100, 200, 900), sale_row("etcd", 100, 400, 300), sale_row("Redis", 100, 100)]
+    table = report.markdown(rows, rounds=3)
+    assert "| etcd | yes | 100 | 300 (100–400) | 1.00 (0.50–3.00) |" in table
+    assert "| Redis | no | 100 | 100 (100–100) |  |" in table
+    assert "Redis, 100 waiters: only 2 of 3 rounds completed" in table
 
 
 def test_a_gain_below_ten_fails() -> None:
     def failures(batched_per_sec: int) -> list[str]:
-        rates = {False: 100, True: batched_per_sec}
-        rows = {batch_sale.Run("Ticketing", "empty", key): results.BatchSale([], rate, 0, {}, []) for key, rate in rates.items()}
-        return batch_sale.failures(rows, is_quick=False)
+        return batch_sale.check_gain(sale_row("Ticketing", batched_per_sec), sale_row("Ticketing", 100))
 
     assert failures(999) and not failures(1000)

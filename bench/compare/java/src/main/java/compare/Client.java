@@ -36,7 +36,7 @@ record Client(String versions, Primitive primitive, Hold hold, Runnable close) {
             case "redisson_fair" -> redisson(address, Primitive.EXCLUSIVE);
             case "redisson_semaphore" -> redisson(address, Primitive.SEMAPHORE);
             case "redisson_read_write" -> redisson(address, Primitive.READ_WRITE);
-            default -> throw new IllegalArgumentException("unknown client " + name + ": see CONTENDERS in run.py");
+            default -> throw new IllegalArgumentException("unknown client " + name + ": see CONTENDERS in clients.py");
         };
     }
 

@@ -1,0 +1,93 @@
+"""The comparison of client libraries: tasks acquire and release locks as fast as they can."""
+
+from __future__ import annotations
+
+import json
+import os
+import shutil
+import subprocess
+import sys
+from dataclasses import dataclass
+from pathlib import Path
+
+import results
+import servers
+from report import Column, Row, Table
+
+HERE = Path(__file__).resolve().parent
+
+#: The timeout of one worker.
+TIMEOUT_SECS = 300
+
+#: The command of each language's worker. `cargo xtask compare` sets the variables if it has built those workers.
+WORKERS = {"Python": [sys.executable, f"{HERE}/worker.py"]}
+if (node := shutil.which(os.environ.get("COMPARE_NODE", "node"))) and (HERE / "node_modules").exists():
+    WORKERS["Node"] = [node, f"{HERE}/worker.mjs"]
+if go_worker := os.environ.get("COMPARE_GO_WORKER"):
+    WORKERS["Go"] = [go_worker]
+if java_worker := os.environ.get("COMPARE_JAVA_WORKER"):
+    WORKERS["Java"] = ["java", "-jar", java_worker]
+
+TOOLCHAINS = {"Node": "Node 20.9 or newer with npm", "Go": "Go 1.26 or newer", "Java": "JDK 17 or newer with Maven"}
+
+
+@dataclass(frozen=True)
+class Contender:
+    name: str
+    language: str
+    system: str
+    #: The client's name in that language's worker.
+    client: str
+
+    is_published: bool = True
+    #: Empty for an exclusive lock.
+    primitive: str = ""
+
+    def __str__(self) -> str:
+        return f"{self.language}: {self.name}"
+
+    def row(self, tasks: int, keys: int) -> Row:
+        rate, longest = Column("contended_per_sec", f"Cycles/s, {keys} locks", True), Column("longest_wait_ms", "Longest wait, ms")
+        columns = Column("alone_per_sec", f"Cycles/s, {tasks} locks", True), rate, Column("median_wait_ms", "Median wait, ms"), longest
+        table = Table(f"{tasks} tasks in one process acquire and release locks", "Fencing token", columns, (rate, longest))
+        group = ", ".join(filter(None, [self.language, self.primitive, servers.SYSTEMS[self.system].durability.lower()]))
+        label = "Ticketing" if self.client.startswith("ticketing") else self.name
+        return Row(table, group, label, tasks, "yes" if self.client.startswith(("ticketing", "etcd")) else "no")
+
+    def measure(self, address: str, sizes: list[str]) -> results.Sample:
+        command = [*WORKERS[self.language], self.client, address, *sizes]
+        return results.read(json.loads(subprocess.check_output(command, stdin=subprocess.DEVNULL, timeout=TIMEOUT_SECS)))
+
+
+#: Each group has one language and one level of durability, and starts with Ticketing.
+CONTENDERS = [
+    Contender("Ticketing", "Python", "Ticketing", "ticketing"),
+    Contender("redis-py, `Lock`", "Python", "Redis", "redis_py"),
+    Contender("redis-py, `Lock(sleep=0.001)`", "Python", "Redis", "redis_py_eager", is_published=False),
+    Contender("python-redis-lock", "Python", "Redis", "python_redis_lock", is_published=False),
+    Contender("PostgreSQL, advisory lock", "Python", "PostgreSQL", "psycopg", is_published=False),
+    Contender("Ticketing, on disk", "Python", "Ticketing on disk", "ticketing", is_published=False),
+    Contender("ZooKeeper, kazoo's `Lock`", "Python", "ZooKeeper", "kazoo", is_published=False),
+    Contender("etcd lock service", "Python", "etcd", "etcd", is_published=False),
+    Contender("Ticketing", "Node", "Ticketing", "ticketing"),
+    Contender("redlock, one Redis", "Node", "Redis", "redlock"),
+    Contender("redlock, `retryDelay: 1`", "Node", "Redis", "redlock_eager", is_published=False),
+    Contender("redis-semaphore, auto-pipelining", "Node", "Redis", "redis_semaphore"),
+    Contender("Ticketing, three nodes in memory", "Node", "Ticketing cluster in memory", "ticketing"),
+    Contender("redis-semaphore, Redlock", "Node", "Redlock", "redis_semaphore"),
+    Contender("Ticketing", "Go", "Ticketing", "ticketing"),
+    Contender("redsync, one Redis", "Go", "Redis", "redsync"),
+    Contender("redsync, 1 ms retry delay", "Go", "Redis", "redsync_eager"),
+    Contender("Ticketing, three nodes in memory", "Go", "Ticketing cluster in memory", "ticketing"),
+    Contender("redsync, Redlock", "Go", "Redlock", "redsync"),
+    Contender("Ticketing, on disk", "Go", "Ticketing on disk", "ticketing", is_published=False),
+    Contender("etcd, `Mutex`", "Go", "etcd", "etcd", is_published=False),
+    Contender("Ticketing, three nodes on disk", "Go", "Ticketing cluster", "ticketing"),
+    Contender("etcd, three nodes", "Go", "etcd cluster", "etcd"),
+    Contender("Ticketing", "Java", "Ticketing", "ticketing"),
+    Contender("Redisson, fair lock", "Java", "Redis", "redisson_fair"),
+    Contender("Ticketing, semaphore", "Java", "Ticketing", "ticketing_semaphore", is_published=False, primitive="semaphore"),
+    Contender("Redisson, expirable semaphore", "Java", "Redis", "redisson_semaphore", is_published=False, primitive="semaphore"),
+    Contender("Ticketing, read/write lock", "Java", "Ticketing", "ticketing_read_write", is_published=False, primitive="read/write lock"),
+    Contender("Redisson, read/write lock", "Java", "Redis", "redisson_read_write", is_published=False, primitive="read/write lock"),
+]
