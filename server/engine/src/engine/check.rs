@@ -180,6 +180,7 @@ impl Engine {
 mod tests {
     use super::*;
     use crate::config::Config;
+    use crate::state::ids::LockId;
     use crate::types::{Input, Request, SECOND};
 
     const KEY: &[u8] = b"k";
@@ -214,9 +215,9 @@ mod tests {
             ("each key has a holder", |it| {
                 it.locks.insert(b"vacant");
             }),
-            ("each value belongs to an exclusive grant", |it| it.locks.set_value(7, b"v")),
+            ("each value belongs to an exclusive grant", |it| it.locks.set_value(LockId(7), b"v")),
             ("a key is marked for admission exactly if its first waiter fits", |it| {
-                it.admissible.insert((1, 0));
+                it.admissible.insert((1, LockId(0)));
             }),
             ("the key of an outdated observer is marked as changed", |it| {
                 it.observers.insert((ConnId(1), 1), 0, KEY, 7, SECOND, 9);
@@ -224,15 +225,15 @@ mod tests {
             ("the next token exceeds all granted tokens", |it| it.next_token = Some(1)),
             ("no holder has a tombstone", |it| it.tombstones.insert(1, KEY)),
             ("each grant has a lease once it has committed", |it| {
-                it.locks.grant_mut(GrantId::exclusive(0)).unwrap().lease = None;
+                it.locks.grant_mut(GrantId::exclusive(LockId(0))).unwrap().lease = None;
             }),
             ("each lease has a timer", |it| {
                 it.leases.pop_due(u64::MAX).unwrap();
             }),
             ("each lease timer belongs to a current grant", |it| {
-                it.leases.set(0, 1, GrantId::exclusive(7));
+                it.leases.set(0, 1, GrantId::exclusive(LockId(7)));
             }),
-            ("each waiter is in exactly one queue", |it| it.locks.get_mut(0).unwrap().queue = None),
+            ("each waiter is in exactly one queue", |it| it.locks.get_mut(LockId(0)).unwrap().queue = None),
             ("no queue is longer than its limit", |it| it.limits.waiters_per_key = 0),
             ("only a serving engine has unreplicated waiters", |it| {
                 it.mode = Mode::Draining;

@@ -3,6 +3,7 @@
 use crate::engine::Engine;
 use crate::state::grant::GrantId;
 use crate::state::hold_events::{HoldChange, HoldEvent, HoldRecord, Recording};
+use crate::state::ids::LockId;
 use crate::types::{ConnId, Nanos};
 
 impl Engine {
@@ -36,7 +37,8 @@ impl Engine {
         mut visit: impl FnMut(HoldEvent<'_>),
     ) -> Option<u32> {
         let mut visited = 0;
-        (from..self.locks.end()).find(|&lock| {
+        (from..self.locks.end()).find(|&index| {
+            let lock = LockId(index);
             let is_done = visited >= count;
             if !is_done {
                 self.visit_holds(now, lock, &mut visit);
@@ -46,7 +48,7 @@ impl Engine {
         })
     }
 
-    fn visit_holds(&self, now: Nanos, lock_id: u32, visit: &mut impl FnMut(HoldEvent<'_>)) {
+    fn visit_holds(&self, now: Nanos, lock_id: LockId, visit: &mut impl FnMut(HoldEvent<'_>)) {
         let Some(lock) = self.locks.get(lock_id) else { return };
         let value = self.locks.value(lock_id).unwrap_or_default();
         for id in self.locks.grants_of(lock_id) {

@@ -3,6 +3,7 @@
 
 use crate::engine::Engine;
 use crate::state::grant::GrantId;
+use crate::state::ids::{LockId, WaiterId};
 use crate::state::waiters::Waiter;
 use crate::types::{ConnId, ExpiredLease, Nanos, Share};
 
@@ -126,7 +127,7 @@ impl Engine {
     ) -> Option<u32> {
         let end = self.locks.end();
         let upto = from.saturating_add(count).min(end);
-        (from..upto).filter_map(|id| self.view(now, id)).for_each(visit);
+        (from..upto).filter_map(|index| self.view(now, LockId(index))).for_each(visit);
         (upto < end).then_some(upto)
     }
 
@@ -175,7 +176,7 @@ impl Engine {
     pub fn oldest_wait(&self, now: Nanos, from: u32, count: u32) -> (Option<KeyWait<'_>>, Option<u32>) {
         let end = self.waiters.end();
         let upto = from.saturating_add(count).min(end);
-        let waiters = (from..upto).filter_map(|id| self.waiters.get(id));
+        let waiters = (from..upto).filter_map(|index| self.waiters.get(WaiterId(index)));
         let oldest =
             waiters.filter(|it| self.locks.value(it.lock).is_none()).max_by_key(|it| it.wait_ms(now));
         (oldest.and_then(|waiter| self.key_wait(now, waiter)), (upto < end).then_some(upto))
@@ -189,7 +190,8 @@ impl Engine {
         let Self { locks, .. } = self;
         let end = locks.end().max(locks.shares_end());
         let upto = from.saturating_add(count).min(end);
-        let exclusive = (from..upto).filter(|&lock| locks.value(lock).is_none()).map(GrantId::exclusive);
+        let exclusive =
+            (from..upto).map(LockId).filter(|&lock| locks.value(lock).is_none()).map(GrantId::exclusive);
         let ids = exclusive.chain((from..upto.min(locks.shares_end())).map(GrantId::share));
         let running = ids.filter_map(|id| Some((id, locks.grant(id).filter(|it| !it.timing.is_finished())?)));
         let oldest = running.min_by_key(|(_, grant)| (grant.held_since, grant.token));
@@ -202,7 +204,7 @@ impl Engine {
         Some(KeyWait { key: &self.locks.get(waiter.lock)?.key, waited_ms: waiter.wait_ms(now) })
     }
 
-    fn view(&self, now: Nanos, id: u32) -> Option<HeldKey<'_>> {
+    fn view(&self, now: Nanos, id: LockId) -> Option<HeldKey<'_>> {
         let lock = self.locks.get(id)?;
         let Holding { owner, token, connection, held_secs, left, is_finished, .. } =
             self.holding(now, self.locks.grants_of(id).next()?)?;

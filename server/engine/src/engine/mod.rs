@@ -21,6 +21,7 @@ use crate::state::connections::Connections;
 use crate::state::deferrals::Deferrals;
 use crate::state::grant::GrantId;
 use crate::state::hold_events::Recording;
+use crate::state::ids::LockId;
 use crate::state::locks::Locks;
 use crate::state::observers::Observers;
 use crate::state::tenants::Tenants;
@@ -144,7 +145,7 @@ pub struct Engine {
     pub(crate) waiters: Waiters,
     /// The generation and lock ID of each shared key whose first waiter fits. Ordering by
     /// generation makes the output independent of how lock IDs are allocated.
-    pub(crate) admissible: BTreeSet<(u64, u32)>,
+    pub(crate) admissible: BTreeSet<(u64, LockId)>,
     pub(crate) observers: Observers,
     /// The time of the last input that left admissions or notifications for the next one.
     pub(crate) backlog_at: Nanos,

@@ -13,6 +13,7 @@
 //! The previous holder is not notified. It knows when its lease ends, and a late release gets `NotHeld`.
 
 use crate::engine::{Engine, Mode, Restart};
+use crate::invariant::DebugExpect as _;
 use crate::quotas::Resource;
 use crate::replication::pipeline::{CommitDependency, PendingAnswer, if_rejected};
 use crate::state::busy::BusyReason;
@@ -20,6 +21,7 @@ use crate::state::connections::ConnState;
 use crate::state::deferrals::Deferrals;
 use crate::state::grant::{Grant, GrantId};
 use crate::state::hold_events::HoldChange;
+use crate::state::ids::{LockId, WaiterId};
 use crate::state::locks::{Lock, Locks};
 use crate::state::queue::Queue;
 use crate::state::tombstones::Tombstones;
@@ -82,7 +84,9 @@ impl Engine {
             self.pipeline.cut();
             let Some(deadline) = self.next_timer().filter(|&deadline| deadline <= now) else { return };
             if self.waiters.next_deadline() == Some(deadline) {
-                if let Some(waiter) = self.waiters.due(now).and_then(|id| self.leave(id)) {
+                if let Some(waiter) =
+                    self.waiters.due(now).and_then(|id| self.leave(id).debug_expect("the waiter exists"))
+                {
                     self.time_out_waiter(&waiter);
                 }
             } else if self.connections.next_deadline() == Some(deadline) {
@@ -93,8 +97,9 @@ impl Engine {
             } else if let Some((id, _)) = self.deferrals.next().filter(|&(_, time)| time == deadline) {
                 self.expire(now, id);
             } else if self.leases.next_deadline() == Some(deadline) {
-                let due = self.leases.pop_due(now);
-                if let Some((id, grant)) = due.and_then(|id| Some((id, self.locks.grant_mut(id)?))) {
+                if let Some(id) = self.leases.pop_due(now)
+                    && let Some(grant) = self.locks.grant_mut(id).debug_expect("each lease has a grant")
+                {
                     grant.lease = None;
                     match self.deferrals.get(id).filter(|deferral| deferral.release_at > now) {
                         Some(deferral) => self.continue_deferral(now, id, deadline, deferral.release_at),
@@ -253,7 +258,7 @@ impl Engine {
             for id in self.locks.ids() {
                 let queue = self.locks.get(id).and_then(|lock| lock.queue.as_deref());
                 let waits = queue.into_iter().flat_map(Queue::positions).map(|(_, waiter)| waiter);
-                let stays = |waiter: &u32| {
+                let stays = |waiter: &WaiterId| {
                     self.waiters.get(*waiter).is_some_and(|it| it.is_replicated || restarts && it.keeps_place)
                 };
                 let rejected = waits.filter(|waiter| !stays(waiter)).collect::<Vec<_>>();
@@ -288,8 +293,10 @@ impl Engine {
             }
             let Some(waiter) = self.waiters.write_next() else { return };
             let Waiter { owner, arrival: place, wait_secs, lease_secs, limit, .. } = waiter;
-            let Some(deadline) = self.waiters.deadline(&waiter) else { continue };
-            let Some(lock) = self.locks.get(waiter.lock) else { continue };
+            let Some(deadline) = self.waiters.deadline(&waiter).debug_expect("each wait has a timer") else {
+                continue;
+            };
+            let Some(lock) = self.locks.get(waiter.lock).debug_expect("the key is held") else { continue };
             let waited = now.saturating_sub(deadline.saturating_sub(u64::from(wait_secs) * SECOND));
             let waited_ms = u32::try_from(waited / MILLISECOND).unwrap_or(u32::MAX);
             let key = &*lock.key;
@@ -338,14 +345,14 @@ impl Engine {
         Some(token)
     }
 
-    pub(crate) fn reject_queue(&mut self, lock: u32, reason: BusyReason) {
+    pub(crate) fn reject_queue(&mut self, lock: LockId, reason: BusyReason) {
         while let Some(head) = self.locks.get(lock).and_then(Lock::head) {
             self.reject_waiter(head, reason);
         }
     }
 
-    fn reject_waiter(&mut self, id: u32, reason: BusyReason) {
-        let Some(waiter) = self.leave(id) else { return };
+    fn reject_waiter(&mut self, id: WaiterId, reason: BusyReason) {
+        let Some(waiter) = self.leave(id).debug_expect("the waiter exists") else { return };
         if self.mode == Mode::Retired && waiter.keeps_place && !fault!(RejectsReplicatedWaiters) {
             // The next leader has the queue entry, or confirms that the client may start a new acquire.
             return self.notify_removed(&waiter, |owner, key| Answer::Elsewhere { owner, key });
@@ -361,23 +368,23 @@ impl Engine {
         self.notify_removed(waiter, |owner, key| Answer::TimedOut { owner, key });
     }
 
-    pub(crate) fn count_failed_wait(&mut self, lock: u32) {
+    pub(crate) fn count_failed_wait(&mut self, lock: LockId) {
         self.stats.failed_waits += u64::from(self.locks.value(lock).is_none());
     }
 
     /// Sends the final response to a waiter that was removed without getting the lock.
     fn notify_removed(&mut self, waiter: &Waiter, response: impl FnOnce(u64, &[u8]) -> Answer<'_>) {
-        let Some(lock) = self.locks.get(waiter.lock) else { return };
+        let Some(lock) = self.locks.get(waiter.lock).debug_expect("the key is held") else { return };
         let answer = response(waiter.owner, &lock.key);
         self.connections.settle_acquire(waiter.connection);
         self.pipeline.answer(&mut self.connections, waiter.connection, answer, CommitDependency::Independent);
     }
 
     /// Removes a waiter from all indexes. The caller must complete its acquire.
-    pub(crate) fn leave(&mut self, id: u32) -> Option<Waiter> {
+    pub(crate) fn leave(&mut self, id: WaiterId) -> Option<Waiter> {
         let waiter = self.waiters.remove(id, &mut self.connections)?;
-        if let Some(lock) = self.locks.get_mut(waiter.lock)
-            && let Some(queue) = lock.queue.as_deref_mut()
+        if let Some(lock) = self.locks.get_mut(waiter.lock).debug_expect("the key is held")
+            && let Some(queue) = lock.queue.as_deref_mut().debug_expect("each waiter is in a queue")
         {
             queue.remove(waiter.position);
             if let Some(tenants) = &mut self.tenants {

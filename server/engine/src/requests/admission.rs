@@ -12,11 +12,13 @@
 //! The steps of an exclusive hand-off are always inlined, which removes their checks for shares.
 
 use crate::engine::Engine;
+use crate::invariant::DebugExpect as _;
 use crate::quotas::Resource;
 use crate::replication::pipeline::CommitDependency;
 use crate::state::busy::BusyReason;
 use crate::state::grant::{Grant, GrantId, Holder};
 use crate::state::hold_events::HoldChange;
+use crate::state::ids::{LockId, WaiterId};
 use crate::state::lease::ends_ms;
 use crate::state::locks::Lock;
 use crate::state::waiters::Waiter;
@@ -36,11 +38,15 @@ pub(crate) struct Admitted {
 
 impl Engine {
     /// Grants a key that is vacant or admits another share.
-    pub(crate) fn grant(&mut self, now: Nanos, lock: u32, admitted: Admitted) {
+    pub(crate) fn grant(&mut self, now: Nanos, lock: LockId, admitted: Admitted) {
         let Admitted { holder, lease_secs, limit, .. } = admitted;
         let share = if limit > 1 { self.locks.next_share(lock, holder.token, limit) } else { None };
         let grant = Grant::starting(now, holder, lease_secs, admitted.wait_ms);
-        let Some((id, key)) = self.locks.add_grant(lock, grant, share) else { return };
+        let Some((id, key)) =
+            self.locks.add_grant(lock, grant, share).debug_expect("the key admits the grant")
+        else {
+            return;
+        };
         self.stats.granted += 1;
         if let Some(tenants) = &mut self.tenants {
             tenants.add_for_key(Resource::Held, key, 1);
@@ -56,12 +62,12 @@ impl Engine {
     fn acknowledge_grant(
         &mut self,
         now: Nanos,
-        (lock, id): (u32, GrantId),
+        (lock, id): (LockId, GrantId),
         admitted: Admitted,
         share: Option<Share>,
     ) {
         let Admitted { holder: Holder { connection, owner, token }, lease_secs, received, .. } = admitted;
-        let Some(lock) = self.locks.get(lock) else { return };
+        let Some(lock) = self.locks.get(lock).debug_expect("the key is held") else { return };
         let ends_ms = ends_ms(received, now, lease_secs);
         let answer = Answer::Granted { token, owner, ends_ms, share, key: &lock.key };
         let dependency = CommitDependency::Lease {
@@ -77,7 +83,7 @@ impl Engine {
 
     /// Ends a grant. If it is the key's last one, the head of the queue is granted in the same batch.
     pub(crate) fn end_grant(&mut self, now: Nanos, id: GrantId, expired: bool) {
-        let Some(lock) = self.locks.lock_of(id) else { return };
+        let Some(lock) = self.locks.lock_of(id).debug_expect("the grant exists") else { return };
         self.end_reservation(id);
         self.end_deferral(id);
         if !id.is_exclusive() && self.locks.get(lock).is_some_and(|lock| lock.holder_count() > 1) {
@@ -100,19 +106,19 @@ impl Engine {
     /// Removes the head of a queue and allocates its token. Returns `None` if its wait has timed
     /// out, or if tokens are exhausted, in which case the whole queue is rejected.
     #[inline(always)]
-    fn take_head(&mut self, now: Nanos, lock: u32, head: u32) -> Option<Admitted> {
+    fn take_head(&mut self, now: Nanos, lock: LockId, head: WaiterId) -> Option<Admitted> {
         if self.is_out_of_tokens() {
             self.reject_queue(lock, BusyReason::TokensExhausted);
             return None;
         }
         let deadline = self.waiters.get(head).and_then(|waiter| self.waiters.deadline(waiter));
-        let waiter = self.leave(head)?;
+        let waiter = self.leave(head).debug_expect("the head of a queue is a waiter")?;
         if deadline.is_some_and(|deadline| deadline <= now) {
             self.time_out_waiter(&waiter);
             return None;
         }
         let Waiter { connection, owner, received, lease_secs, limit, keeps_place, .. } = waiter;
-        let holder = Holder { connection, owner, token: self.take_token()? };
+        let holder = Holder { connection, owner, token: self.take_token().debug_expect("a token is left")? };
         Some(Admitted {
             holder,
             lease_secs,
@@ -124,12 +130,16 @@ impl Engine {
     }
 
     /// Removes a grant, which may leave its key vacant.
-    fn remove_grant(&mut self, lock: u32, id: GrantId, expired: bool) {
+    fn remove_grant(&mut self, lock: LockId, id: GrantId, expired: bool) {
         match self.locks.share(id) {
             Some(share) => drop(self.admissible.remove(&(share.generation, lock))),
             None => self.end_value(lock),
         }
-        let Some((Grant { token, lease, .. }, key)) = self.locks.remove_grant(id) else { return };
+        let Some((Grant { token, lease, .. }, key)) =
+            self.locks.remove_grant(id).debug_expect("the grant exists")
+        else {
+            return;
+        };
         if let Some(tenants) = &mut self.tenants
             && !(fault!(QuotaLeaks) && expired)
         {
@@ -156,7 +166,9 @@ impl Engine {
         }
         let Holder { owner, token, .. } = holder;
         let replaced = self.locks.replace_grant(id, Grant::starting(now, holder, lease_secs, wait_ms));
-        let Some((Grant { token: ended, lease, .. }, key)) = replaced else { return };
+        let Some((Grant { token: ended, lease, .. }, key)) = replaced.debug_expect("the grant exists") else {
+            return;
+        };
         debug_assert!(ended < token, "tokens must increase");
         if let Some(timer) = lease
             && !fault!(KeepsTheOldLease)
@@ -173,8 +185,8 @@ impl Engine {
 
     /// Records whether the head of a shared key's queue fits. Must follow every change to the key's
     /// shares, its head, or the head's limit.
-    pub(crate) fn update_admissible(&mut self, id: u32) {
-        let Some(lock) = self.locks.get(id) else { return };
+    pub(crate) fn update_admissible(&mut self, id: LockId) {
+        let Some(lock) = self.locks.get(id).debug_expect("the key is held") else { return };
         let Some(shared) = lock.shared() else { return };
         let entry = (shared.occupancy.generation(), id);
         if self.head_fits(lock) {

@@ -4,6 +4,7 @@
 //! time by repeating its attach. A declared value ends with the old token.
 
 use crate::engine::Engine;
+use crate::invariant::DebugExpect as _;
 use crate::replication::pipeline::CommitDependency;
 use crate::requests::admission::Admitted;
 use crate::state::grant::{Claims, GrantId, Holder};
@@ -33,7 +34,7 @@ impl Engine {
             return self.answer(connection, Answer::Unknown { owner, key }, CommitDependency::Commit);
         };
         let Terms { lease_secs: secs, held_secs, claims, is_in_use } = terms;
-        let Some(grant) = self.locks.grant(id) else { return };
+        let Some(grant) = self.locks.grant(id).debug_expect("the grant exists") else { return };
         let (old_token, held_since, timing) = (grant.token, grant.held_since, grant.timing);
         let (holder, share) = (Holder { connection, owner, token }, self.locks.share(id));
         let connections = self.connections.entry(connection);

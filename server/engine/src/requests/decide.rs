@@ -3,6 +3,7 @@
 
 use crate::config::EngineLimits;
 use crate::engine::{Engine, Mode, Restart};
+use crate::invariant::DebugExpect as _;
 use crate::quotas::Resource;
 use crate::replication::pipeline::CommitDependency;
 use crate::requests::admission::Admitted;
@@ -14,6 +15,7 @@ use crate::state::busy::BusyReason;
 use crate::state::connections::ConnState;
 use crate::state::grant::Holder;
 use crate::state::hold_events::HoldChange;
+use crate::state::ids::{LockId, WaiterId};
 use crate::state::locks::Lock;
 use crate::state::waiters::{NewWaiter, ReattachingWaiter};
 use crate::types::{Answer, ConnId, Effect, Nanos, Operation, Rejection, Request, SECOND};
@@ -155,7 +157,7 @@ impl Engine {
     /// A caller that finds a key held skips its job, because it expects the holder to run it. Without a quorum, a new grant
     /// never commits, and nobody would run the job. So if the oldest grant is uncommitted, the response also waits for a
     /// commit. A client that cannot reattach keeps the immediate response of protocol version 1.
-    fn reject_try_lock(&mut self, lock: u32, new_waiter: NewWaiter, key: &[u8]) {
+    fn reject_try_lock(&mut self, lock: LockId, new_waiter: NewWaiter, key: &[u8]) {
         let NewWaiter { connection, owner, keeps_place, .. } = new_waiter;
         let oldest = self.locks.grants_of(lock).next().and_then(|id| self.locks.grant(id));
         if keeps_place && oldest.is_some_and(|grant| grant.lease.is_none()) {
@@ -167,7 +169,7 @@ impl Engine {
     }
 
     /// Returns why the owner cannot join the queue, if it cannot.
-    fn queue_rejection(&self, lock: u32, owner: u64) -> Option<BusyReason> {
+    fn queue_rejection(&self, lock: LockId, owner: u64) -> Option<BusyReason> {
         let of_key = self.locks.get(lock).map_or(0, Lock::waiters);
         if self.is_out_of_tokens() {
             Some(BusyReason::TokensExhausted)
@@ -182,8 +184,8 @@ impl Engine {
     }
 
     /// Appends a waiter to a key's queue and returns its ID.
-    pub(crate) fn join(&mut self, lock: u32, new_waiter: NewWaiter) -> Option<u32> {
-        let held = self.locks.get_mut(lock)?;
+    pub(crate) fn join(&mut self, lock: LockId, new_waiter: NewWaiter) -> Option<WaiterId> {
+        let held = self.locks.get_mut(lock).debug_expect("the key is held")?;
         if let Some(tenants) = &mut self.tenants {
             tenants.add_for_key(Resource::Waiters, &held.key, 1);
         }
@@ -240,7 +242,7 @@ impl Engine {
     }
 
     /// Returns the 1-based rank of a position in a lock's queue, or 0 for none, and the queue's length.
-    pub(crate) fn rank(&self, lock: Option<u32>, position: Option<u64>) -> (u32, u32) {
+    pub(crate) fn rank(&self, lock: Option<LockId>, position: Option<u64>) -> (u32, u32) {
         let Some(queue) = lock.and_then(|lock| self.locks.get(lock)?.queue.as_deref()) else { return (0, 0) };
         (position.map_or(0, |position| queue.ahead_of(position) + 1), queue.len())
     }
@@ -332,7 +334,14 @@ impl Engine {
     }
 
     /// Removes and rejects an owner's waiters for a key, on connection `only` or on all connections.
-    fn reject_owner(&mut self, lock: u32, owner: u64, key: &[u8], only: Option<ConnId>, reason: BusyReason) {
+    fn reject_owner(
+        &mut self,
+        lock: LockId,
+        owner: u64,
+        key: &[u8],
+        only: Option<ConnId>,
+        reason: BusyReason,
+    ) {
         let wanted = |connection| only.is_none_or(|only| only == connection);
         let mut found = self
             .waiters
@@ -342,7 +351,7 @@ impl Engine {
             .collect::<Vec<_>>();
         found.sort_unstable();
         for (_, id) in found {
-            if let Some(waiter) = self.leave(id) {
+            if let Some(waiter) = self.leave(id).debug_expect("the waiter exists") {
                 self.connections.settle_acquire(waiter.connection);
                 self.busy(waiter.connection, owner, key, reason);
             }

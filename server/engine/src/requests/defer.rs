@@ -9,6 +9,7 @@
 //! minutes before its boot. An earlier release would not continue the chain, so this needs a feature level.
 
 use crate::engine::Engine;
+use crate::invariant::DebugExpect as _;
 use crate::replication::pipeline::CommitDependency;
 use crate::replication::table::QueueEntryRef;
 use crate::state::deferrals::Deferral;
@@ -92,7 +93,7 @@ impl Engine {
     /// Replaces the lease of a grant with the next link of its deferral.
     fn log_deferral(&mut self, now: Nanos, id: GrantId, release_at: Nanos) {
         self.end_deferral(id);
-        let Some(grant) = self.locks.grant_mut(id) else { return };
+        let Some(grant) = self.locks.grant_mut(id).debug_expect("the grant exists") else { return };
         let left_secs = release_at.saturating_sub(now).div_ceil(SECOND).max(1);
         let lease_secs = u8::try_from(left_secs).unwrap_or(u8::MAX).min(MAX_LEASE_SECS);
         if let Some(timer) = grant.lease.replace(self.leases.set(now, lease_secs.into(), id)) {
@@ -100,7 +101,11 @@ impl Engine {
         }
         grant.lease_secs = lease_secs;
         let (token, (held_secs, _)) = (grant.token, grant.hold_budget(now, self.max_hold_secs));
-        let Some(lock) = self.locks.lock_of(id).and_then(|lock| self.locks.get(lock)) else { return };
+        let Some(lock) =
+            self.locks.lock_of(id).and_then(|lock| self.locks.get(lock)).debug_expect("the key is held")
+        else {
+            return;
+        };
         self.pipeline.stage(Effect::Renew { key: &lock.key, token, lease_secs, held_secs });
 
         let marker = self.waiters.take_entry_number();

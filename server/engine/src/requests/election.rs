@@ -9,6 +9,7 @@ use crate::replication::pipeline::CommitDependency;
 use crate::state::busy::BusyReason;
 use crate::state::grant::Location;
 use crate::state::hold_events::HoldChange;
+use crate::state::ids::LockId;
 use crate::state::observers::ObserverId;
 use crate::types::{Answer, ConnId, Effect, Nanos, Operation, Rejection, SECOND};
 
@@ -58,7 +59,7 @@ impl Engine {
 
     /// Removes the value of a lock whose grant is ending, if it has one.
     #[inline(always)]
-    pub(crate) fn end_value(&mut self, lock: u32) {
+    pub(crate) fn end_value(&mut self, lock: LockId) {
         if self.locks.remove_value(lock)
             && let Some(lock) = self.locks.get(lock)
         {

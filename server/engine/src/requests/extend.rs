@@ -5,6 +5,7 @@
 
 use crate::engine::Engine;
 use crate::replication::pipeline::CommitDependency;
+use crate::state::ids::WaiterId;
 use crate::state::waiters::{NewWaiter, Waiter};
 use crate::types::{Answer, ConnId, Effect, Nanos};
 
@@ -54,7 +55,7 @@ impl Engine {
 
     /// Changes the limit of a waiter and of its queue entry. Returns whether the response must wait for a
     /// commit. A repeated limit waits too, because the first change may not have committed.
-    fn change_limit(&mut self, id: u32, limit: u16, key: &[u8]) -> bool {
+    fn change_limit(&mut self, id: WaiterId, limit: u16, key: &[u8]) -> bool {
         let before = self.waiters.change_limit(id, limit);
         let logged = before.filter(|waiter| waiter.is_replicated && !fault!(LimitChangeIsNotLogged));
         if let Some(Waiter { owner, arrival: place, lease_secs, .. }) = logged.filter(|it| it.limit != limit)

@@ -7,10 +7,8 @@ use ticketing_timers::Timers;
 use crate::collections::hash::Dense;
 use crate::invariant::ensure;
 use crate::state::grant::GrantId;
+use crate::state::ids::WaiterId;
 use crate::types::{ConnId, Nanos};
-
-/// The waiter ID that marks the end of a list.
-pub(crate) const NONE: u32 = u32::MAX;
 
 /// A connection that has sent at least one request.
 #[derive(Clone, Copy, Debug)]
@@ -20,7 +18,7 @@ pub(crate) struct Connection {
     /// Responses that have been decided but not yet sent.
     pending_responses: u32,
     /// The head of the linked list of this connection's waiters.
-    pub(crate) first_waiter: u32,
+    pub(crate) first_waiter: WaiterId,
     pub(crate) state: ConnState,
     /// The connection has reattached to a queue entry. Limits do not apply to entries already admitted.
     pub(crate) has_attached: bool,
@@ -81,7 +79,7 @@ impl Connections {
         let new = Connection {
             in_flight: 0,
             pending_responses: 0,
-            first_waiter: NONE,
+            first_waiter: WaiterId::NONE,
             state: ConnState::Connected,
             has_attached: false,
         };

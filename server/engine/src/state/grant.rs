@@ -2,6 +2,7 @@
 
 use ticketing_timers::TimerId;
 
+use crate::state::ids::LockId;
 use crate::state::lease::seconds;
 use crate::types::{ConnId, MILLISECOND, Nanos, SECOND};
 
@@ -138,8 +139,7 @@ pub(crate) struct GrantId(u32);
 /// An unpacked [`GrantId`].
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Location {
-    /// The ID of the lock.
-    Exclusive(u32),
+    Exclusive(LockId),
     /// The ID in the store of shares.
     Share(u32),
 }
@@ -148,8 +148,8 @@ impl GrantId {
     /// No ID has this bit set, because 2^31 locks or shares do not fit into memory.
     const SHARE: u32 = 1 << 31;
 
-    pub(crate) const fn exclusive(lock: u32) -> Self {
-        Self(lock)
+    pub(crate) const fn exclusive(lock: LockId) -> Self {
+        Self(lock.0)
     }
 
     pub(crate) const fn share(share: u32) -> Self {
@@ -161,7 +161,11 @@ impl GrantId {
     }
 
     pub(crate) const fn location(self) -> Location {
-        if self.is_exclusive() { Location::Exclusive(self.0) } else { Location::Share(self.0 & !Self::SHARE) }
+        if self.is_exclusive() {
+            Location::Exclusive(LockId(self.0))
+        } else {
+            Location::Share(self.0 & !Self::SHARE)
+        }
     }
 }
 

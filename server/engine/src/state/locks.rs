@@ -10,6 +10,7 @@ use crate::collections::small_map::SmallMap;
 use crate::collections::store::Store;
 use crate::invariant::ensure;
 use crate::state::grant::{Grant, GrantId, Location};
+use crate::state::ids::{LockId, WaiterId};
 use crate::state::occupancy::Occupancy;
 use crate::state::queue::Queue;
 use crate::types::Share;
@@ -45,7 +46,7 @@ pub(crate) struct SharedHolders {
 struct SharedGrant {
     grant: Grant,
     share: Share,
-    lock: u32,
+    lock: LockId,
 }
 
 impl Lock {
@@ -53,7 +54,7 @@ impl Lock {
         self.queue.as_ref().map_or(0, |queue| queue.len())
     }
 
-    pub(crate) fn head(&self) -> Option<u32> {
+    pub(crate) fn head(&self) -> Option<WaiterId> {
         self.queue.as_ref()?.head()
     }
 
@@ -84,17 +85,17 @@ impl Lock {
 /// All held keys, indexed by ID and by name, with their grants and values.
 #[derive(Debug)]
 pub(crate) struct Locks {
-    store: Store<Lock>,
+    store: Store<Lock, LockId>,
     /// Indexed by owner and lock. An owner has at most one share of a key.
     shares: Store<SharedGrant>,
     /// The number of keys that have shares.
     shared_keys: usize,
     /// The declared values by lock ID. Few locks have one.
-    values: BTreeMap<u32, Box<[u8]>>,
+    values: BTreeMap<LockId, Box<[u8]>>,
     seed: Seed,
     /// Scratch buffers for [`Locks::prefetch`].
     hashes: Vec<u64>,
-    found: Vec<u32>,
+    found: Vec<LockId>,
 }
 
 impl Locks {
@@ -117,7 +118,7 @@ impl Locks {
         self.store.len() - self.shared_keys + self.shares.len()
     }
 
-    pub(crate) fn find(&self, key: &[u8]) -> Option<u32> {
+    pub(crate) fn find(&self, key: &[u8]) -> Option<LockId> {
         let mut found = self.store.with_hash(self.seed.of_key(key));
         found.find(|(_, lock)| *lock.key == *key).map(|(id, _)| id)
     }
@@ -134,11 +135,11 @@ impl Locks {
         black_box(tokens.fold(0, u64::wrapping_add));
     }
 
-    pub(crate) fn get(&self, id: u32) -> Option<&Lock> {
+    pub(crate) fn get(&self, id: LockId) -> Option<&Lock> {
         self.store.get(id)
     }
 
-    pub(crate) fn get_mut(&mut self, id: u32) -> Option<&mut Lock> {
+    pub(crate) fn get_mut(&mut self, id: LockId) -> Option<&mut Lock> {
         self.store.get_mut(id)
     }
 
@@ -149,7 +150,7 @@ impl Locks {
     }
 
     /// Inserts a key, which must not be held. The caller must add a grant.
-    pub(crate) fn insert(&mut self, key: &[u8]) -> u32 {
+    pub(crate) fn insert(&mut self, key: &[u8]) -> LockId {
         debug_assert!(self.find(key).is_none(), "a held key is granted");
         let lock = Lock { key: key.into(), holders: Holders::Vacant, queue: None };
         let seed = self.seed;
@@ -157,7 +158,7 @@ impl Locks {
     }
 
     /// Removes a key that has no grants and no waiters.
-    pub(crate) fn remove(&mut self, id: u32) {
+    pub(crate) fn remove(&mut self, id: LockId) {
         let seed = self.seed;
         let removed = self.store.remove(id, |lock| seed.of_key(&lock.key));
         debug_assert!(
@@ -167,7 +168,7 @@ impl Locks {
     }
 
     /// Returns the IDs of all held keys.
-    pub(crate) fn ids(&self) -> Vec<u32> {
+    pub(crate) fn ids(&self) -> Vec<LockId> {
         self.iter().map(|(id, _)| id).collect()
     }
 
@@ -181,13 +182,13 @@ impl Locks {
         self.shares.end()
     }
 
-    pub(crate) fn iter(&self) -> impl Iterator<Item = (u32, &Lock)> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (LockId, &Lock)> {
         self.store.iter()
     }
 
     pub(crate) fn check(&self) -> Result<(), &'static str> {
         self.store.check(|lock| self.seed.of_key(&lock.key))?;
-        self.shares.check(|it| self.seed.of_owner(it.grant.owner, it.lock))?;
+        self.shares.check(|it| self.seed.of_owner(it.grant.owner, it.lock.0))?;
         let (mut shared_keys, mut shares) = (0, 0);
         for (id, lock) in self.iter() {
             ensure(self.find(&lock.key) == Some(id), "each key is held once")?;
@@ -207,7 +208,7 @@ impl Locks {
             (shared_keys, shares) == (self.shared_keys, self.shares.len()),
             "the share counts are correct",
         )?;
-        let has_leader = |&lock: &u32| self.leader(lock).is_some();
+        let has_leader = |&lock: &LockId| self.leader(lock).is_some();
         ensure(self.values.keys().all(has_leader), "each value belongs to an exclusive grant")
     }
 }
@@ -242,7 +243,7 @@ impl Locks {
         }
     }
 
-    pub(crate) fn lock_of(&self, id: GrantId) -> Option<u32> {
+    pub(crate) fn lock_of(&self, id: GrantId) -> Option<LockId> {
         match id.location() {
             Location::Exclusive(lock) => Some(lock),
             Location::Share(share) => Some(self.shares.get(share)?.lock),
@@ -263,16 +264,16 @@ impl Locks {
         }
     }
 
-    pub(crate) fn grant_of_owner(&self, lock: u32, owner: u64) -> Option<GrantId> {
+    pub(crate) fn grant_of_owner(&self, lock: LockId, owner: u64) -> Option<GrantId> {
         if let Some(grant) = self.store.get(lock)?.exclusive() {
             return (grant.owner == owner).then_some(GrantId::exclusive(lock));
         }
-        let mut found = self.shares.with_hash(self.seed.of_owner(owner, lock));
+        let mut found = self.shares.with_hash(self.seed.of_owner(owner, lock.0));
         found.find(|(_, it)| (it.grant.owner, it.lock) == (owner, lock)).map(|(id, _)| GrantId::share(id))
     }
 
     /// Returns a key's grants in token order.
-    pub(crate) fn grants_of(&self, id: u32) -> impl Iterator<Item = GrantId> {
+    pub(crate) fn grants_of(&self, id: LockId) -> impl Iterator<Item = GrantId> {
         let lock = self.store.get(id);
         let shares = lock.and_then(Lock::shared).into_iter().flat_map(|shared| shared.by_token.iter());
         let exclusive = lock.and_then(Lock::exclusive).map(|_| GrantId::exclusive(id));
@@ -280,7 +281,7 @@ impl Locks {
     }
 
     /// Returns the generation and slot that a new share with this token would get.
-    pub(crate) fn next_share(&self, lock: u32, token: u64, limit: u16) -> Option<Share> {
+    pub(crate) fn next_share(&self, lock: LockId, token: u64, limit: u16) -> Option<Share> {
         let Some(SharedHolders { occupancy, by_token }) = self.store.get(lock)?.shared() else {
             return Some(Share { generation: token, slot: 0, limit });
         };
@@ -292,7 +293,7 @@ impl Locks {
     /// Adds a grant to a vacant key, or a share to a key that admits it. Returns its ID and the key.
     pub(crate) fn add_grant(
         &mut self,
-        id: u32,
+        id: LockId,
         grant: Grant,
         share: Option<Share>,
     ) -> Option<(GrantId, &[u8])> {
@@ -310,7 +311,7 @@ impl Locks {
         let Holders::Shared(shared) = holders else { return None };
         let (token, seed) = (grant.token, self.seed);
         let stored = SharedGrant { grant, share, lock: id };
-        let id = self.shares.insert(stored, |it| seed.of_owner(it.grant.owner, it.lock));
+        let id = self.shares.insert(stored, |it| seed.of_owner(it.grant.owner, it.lock.0));
         shared.occupancy.insert(share);
         shared.by_token.insert(token, id);
         Some((GrantId::share(id), key.as_slice()))
@@ -328,7 +329,7 @@ impl Locks {
         let Holders::Shared(shared) = holders else { return None };
         let seed = self.seed;
         let SharedGrant { grant, share, .. } =
-            self.shares.remove(id, |it| seed.of_owner(it.grant.owner, it.lock))?;
+            self.shares.remove(id, |it| seed.of_owner(it.grant.owner, it.lock.0))?;
         shared.occupancy.remove(share);
         shared.by_token.remove(grant.token);
         if shared.by_token.is_empty() {
@@ -358,12 +359,12 @@ impl Locks {
 
 /// Declared values.
 impl Locks {
-    pub(crate) fn value(&self, lock: u32) -> Option<&[u8]> {
+    pub(crate) fn value(&self, lock: LockId) -> Option<&[u8]> {
         self.values.get(&lock).map(|value| &**value)
     }
 
     /// Returns the token and value of a lock's declared leader.
-    pub(crate) fn leader(&self, lock: u32) -> Option<(u64, &[u8])> {
+    pub(crate) fn leader(&self, lock: LockId) -> Option<(u64, &[u8])> {
         Some((self.store.get(lock)?.exclusive()?.token, self.value(lock)?))
     }
 
@@ -372,12 +373,12 @@ impl Locks {
         self.find(key).and_then(|lock| self.leader(lock)).map_or(0, |(token, _)| token)
     }
 
-    pub(crate) fn set_value(&mut self, lock: u32, value: &[u8]) {
+    pub(crate) fn set_value(&mut self, lock: LockId, value: &[u8]) {
         self.values.insert(lock, value.into());
     }
 
     /// Returns whether the lock had a value.
-    pub(crate) fn remove_value(&mut self, lock: u32) -> bool {
+    pub(crate) fn remove_value(&mut self, lock: LockId) -> bool {
         !self.values.is_empty() && self.values.remove(&lock).is_some()
     }
 }

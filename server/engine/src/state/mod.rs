@@ -6,6 +6,7 @@ pub(crate) mod deferrals;
 pub(crate) mod expirations;
 pub(crate) mod grant;
 pub(crate) mod hold_events;
+pub(crate) mod ids;
 pub(crate) mod lease;
 pub(crate) mod locks;
 pub(crate) mod observers;

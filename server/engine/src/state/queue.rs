@@ -11,6 +11,7 @@
 use std::collections::VecDeque;
 
 use crate::invariant::ensure;
+use crate::state::ids::WaiterId;
 
 const BITS: u64 = 64;
 
@@ -29,7 +30,7 @@ pub(crate) struct Queue {
     /// Position of the first slot; a multiple of 64.
     base: u64,
     /// The waiter at each position, starting at `base`.
-    slots: VecDeque<u32>,
+    slots: VecDeque<WaiterId>,
     /// A bitmap of the live slots. Bits past the last slot are 0.
     alive: VecDeque<u64>,
     /// The number of live waiters in each block, starting with the block of `base`.
@@ -43,7 +44,7 @@ impl Queue {
     }
 
     /// Appends a waiter and returns its position.
-    pub(crate) fn push(&mut self, waiter: u32) -> u64 {
+    pub(crate) fn push(&mut self, waiter: WaiterId) -> u64 {
         let slot = self.slots.len() as u64;
         if slot.is_multiple_of(BITS) {
             self.alive.push_back(0);
@@ -70,7 +71,7 @@ impl Queue {
     }
 
     /// Returns the oldest waiter.
-    pub(crate) fn head(&self) -> Option<u32> {
+    pub(crate) fn head(&self) -> Option<WaiterId> {
         if fault!(ServesLifo) {
             return self.iter().last();
         }
@@ -110,12 +111,12 @@ impl Queue {
     }
 
     /// Iterates over the waiters from head to tail.
-    pub(crate) fn iter(&self) -> impl Iterator<Item = u32> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = WaiterId> {
         self.positions().map(|(_, waiter)| waiter)
     }
 
     /// Iterates over the positions and waiters from head to tail.
-    pub(crate) fn positions(&self) -> impl Iterator<Item = (u64, u32)> {
+    pub(crate) fn positions(&self) -> impl Iterator<Item = (u64, WaiterId)> {
         let is_alive = |slot: u64| {
             self.alive.get((slot / BITS) as usize).is_some_and(|word| word >> (slot % BITS) & 1 == 1)
         };
@@ -145,7 +146,7 @@ impl Queue {
     }
 
     /// Closes the gaps and reports each waiter's new position to `moved`.
-    pub(crate) fn compact(&mut self, mut moved: impl FnMut(u32, u64)) {
+    pub(crate) fn compact(&mut self, mut moved: impl FnMut(WaiterId, u64)) {
         let mut compacted = Self::default();
         for waiter in self.iter() {
             moved(waiter, compacted.push(waiter));
@@ -187,7 +188,7 @@ mod tests {
     fn an_empty_queue_has_no_head() {
         let mut queue = Queue::default();
         assert_eq!(queue.head(), None);
-        let position = queue.push(7);
+        let position = queue.push(WaiterId(7));
         queue.remove(position);
         queue.remove(position);
         assert_eq!((queue.head(), queue.len(), queue.ahead_of(position)), (None, 0, 0));
@@ -197,12 +198,12 @@ mod tests {
     fn only_a_long_queue_with_few_waiters_is_compacted() {
         for (slots, is_sparse) in [(COMPACTION_THRESHOLD, false), (COMPACTION_THRESHOLD + 1, true)] {
             let mut queue = Queue::default();
-            let positions = (0..).take(slots).map(|waiter| queue.push(waiter)).collect::<Vec<_>>();
+            let positions = (0..).take(slots).map(|waiter| queue.push(WaiterId(waiter))).collect::<Vec<_>>();
             positions[1..slots - 1].iter().for_each(|position| queue.remove(*position));
             assert_eq!(queue.is_sparse(), is_sparse, "{slots} slots");
 
             let mut moved = Vec::new();
-            queue.compact(|waiter, position| moved.push((waiter as usize, position)));
+            queue.compact(|waiter, position| moved.push((waiter.0 as usize, position)));
             assert_eq!((moved, queue.slots.len()), (vec![(0, 0), (slots - 1, 1)], 2));
         }
     }
@@ -215,13 +216,13 @@ mod tests {
             steps in prop::collection::vec((any::<bool>(), 0..3 * BLOCK as usize, any::<prop::sample::Index>()), 1..20),
         ) {
             let mut queue = Queue::default();
-            let mut model: Vec<(u32, u64)> = Vec::new();
+            let mut model: Vec<(WaiterId, u64)> = Vec::new();
             let mut serial = 0;
             for (joins, many, index) in steps {
                 if joins {
                     model.extend((0..many).map(|_| {
                         serial += 1;
-                        (serial, queue.push(serial))
+                        (WaiterId(serial), queue.push(WaiterId(serial)))
                     }));
                 } else {
                     let from = index.index(model.len() + 1);
@@ -248,10 +249,10 @@ mod tests {
         #[test]
         fn matches_a_vec_model(steps in prop::collection::vec((0u8..5, any::<prop::sample::Index>()), 1..2000)) {
             let mut queue = Queue::default();
-            let mut model: Vec<(u32, u64)> = Vec::new();
+            let mut model: Vec<(WaiterId, u64)> = Vec::new();
             for (serial, (what, index)) in (0..).zip(steps) {
                 match what {
-                    0..=2 => model.push((serial, queue.push(serial))),
+                    0..=2 => model.push((WaiterId(serial), queue.push(WaiterId(serial)))),
                     3 if !model.is_empty() => queue.remove(model.remove(index.index(model.len())).1),
                     // A burst of removals makes the queue sparse.
                     _ => model.split_off(model.len().min(3)).iter().for_each(|entry| queue.remove(entry.1)),

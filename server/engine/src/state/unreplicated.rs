@@ -6,6 +6,8 @@
 
 use std::collections::VecDeque;
 
+use crate::state::ids::WaiterId;
+
 /// The maximum length of a run. It limits how many departed waiters one remaining waiter can pin.
 const MAX_RUN_LEN: u32 = 64;
 
@@ -15,7 +17,7 @@ const MAX_STALE_RUNS: usize = 1024;
 /// Waiters with consecutive IDs and arrival numbers, starting at `id` and `arrival`.
 #[derive(Clone, Copy, Debug)]
 struct Run {
-    id: u32,
+    id: WaiterId,
     len: u32,
     arrival: u64,
 }
@@ -32,12 +34,12 @@ impl UnreplicatedWaiters {
     }
 
     /// Returns the ID and arrival number of the oldest waiter.
-    pub(crate) fn first(&self) -> Option<(u32, u64)> {
+    pub(crate) fn first(&self) -> Option<(WaiterId, u64)> {
         self.runs.front().map(|run| (run.id, run.arrival))
     }
 
     /// Appends a waiter, which must be the latest arrival.
-    pub(crate) fn push(&mut self, id: u32, arrival: u64) {
+    pub(crate) fn push(&mut self, id: WaiterId, arrival: u64) {
         match self.runs.back_mut() {
             Some(last) if last.len < MAX_RUN_LEN && last.end() == (id, arrival) => last.len += 1,
             Some(_) | None => self.runs.push_back(Run { id, len: 1, arrival }),
@@ -47,7 +49,7 @@ impl UnreplicatedWaiters {
     pub(crate) fn pop(&mut self) {
         let Some(first) = self.runs.front_mut() else { return };
         if first.len > 1 {
-            *first = Run { id: first.id + 1, len: first.len - 1, arrival: first.arrival + 1 };
+            *first = Run { id: WaiterId(first.id.0 + 1), len: first.len - 1, arrival: first.arrival + 1 };
             return;
         }
         self.runs.pop_front();
@@ -58,31 +60,31 @@ impl UnreplicatedWaiters {
 
     /// Drops runs of departed waiters if they may far outnumber the current `waiters`. Otherwise
     /// they would accumulate while nothing is replicated.
-    pub(crate) fn prune(&mut self, waiters: usize, is_present: impl Fn(u32, u64) -> bool) {
+    pub(crate) fn prune(&mut self, waiters: usize, is_present: impl Fn(WaiterId, u64) -> bool) {
         if self.runs.len() > 2 * waiters + MAX_STALE_RUNS {
             self.runs.retain(|run| run.iter().any(|(id, arrival)| is_present(id, arrival)));
         }
     }
 
-    pub(crate) fn iter(&self) -> impl Iterator<Item = (u32, u64)> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (WaiterId, u64)> {
         self.runs.iter().flat_map(Run::iter)
     }
 }
 
 impl Run {
     /// Returns the ID and arrival number that would extend this run.
-    const fn end(&self) -> (u32, u64) {
-        (self.id.wrapping_add(self.len), self.arrival + self.len as u64)
+    const fn end(&self) -> (WaiterId, u64) {
+        (WaiterId(self.id.0.wrapping_add(self.len)), self.arrival + self.len as u64)
     }
 
-    fn iter(&self) -> impl Iterator<Item = (u32, u64)> {
-        (self.id..).zip(self.arrival..).take(self.len as usize)
+    fn iter(&self) -> impl Iterator<Item = (WaiterId, u64)> {
+        (self.id.0..).map(WaiterId).zip(self.arrival..).take(self.len as usize)
     }
 }
 
 /// The waiters must be in order of arrival.
-impl FromIterator<(u32, u64)> for UnreplicatedWaiters {
-    fn from_iter<I: IntoIterator<Item = (u32, u64)>>(waiters: I) -> Self {
+impl FromIterator<(WaiterId, u64)> for UnreplicatedWaiters {
+    fn from_iter<I: IntoIterator<Item = (WaiterId, u64)>>(waiters: I) -> Self {
         let mut unreplicated = Self::default();
         waiters.into_iter().for_each(|(id, arrival)| unreplicated.push(id, arrival));
         unreplicated
@@ -97,7 +99,7 @@ mod tests {
 
     #[test]
     fn burst_of_waiters_takes_little_memory() {
-        let burst = (0..100_000).map(|number| (number, u64::from(number) + 7));
+        let burst = (0..100_000).map(|number| (WaiterId(number), u64::from(number) + 7));
         assert!(burst.collect::<UnreplicatedWaiters>().runs.capacity() * size_of::<Run>() <= 32 * 1024);
     }
 
@@ -105,7 +107,7 @@ mod tests {
     fn departed_waiters_are_pruned() {
         let mut unreplicated = UnreplicatedWaiters::default();
         for arrival in 0..100_000 {
-            unreplicated.push(u32::from(arrival % 2 == 0), arrival);
+            unreplicated.push(WaiterId(u32::from(arrival % 2 == 0)), arrival);
             unreplicated.prune(1, |_, there| there == 50);
         }
         assert!(unreplicated.runs.len() <= 3 + MAX_STALE_RUNS);
@@ -120,7 +122,7 @@ mod tests {
             let mut next = 0;
             for (id, gap, many) in bursts {
                 next += gap;
-                for waiter in (id..).zip(next..).take(many) {
+                for waiter in (id..).map(WaiterId).zip(next..).take(many) {
                     model.push_back(waiter);
                     unreplicated.push(waiter.0, waiter.1);
                 }

@@ -4,8 +4,9 @@ use ticketing_timers::{TimerId, Timers};
 
 use crate::collections::hash::Seed;
 use crate::collections::store::Store;
-use crate::invariant::ensure;
-use crate::state::connections::{Connection, Connections, NONE};
+use crate::invariant::{DebugExpect as _, ensure};
+use crate::state::connections::{Connection, Connections};
+use crate::state::ids::{LockId, WaiterId};
 use crate::state::unreplicated::UnreplicatedWaiters;
 use crate::types::{ConnId, MILLISECOND, Nanos, SECOND};
 
@@ -23,7 +24,7 @@ pub(crate) struct Waiter {
     /// The arrival number across all keys. It is also the number of the queue entry in the log.
     pub(crate) arrival: u64,
     /// The ID of the lock that it waits for.
-    pub(crate) lock: u32,
+    pub(crate) lock: LockId,
     pub(crate) wait_secs: u8,
     pub(crate) lease_secs: u8,
     /// The requested limit, or 0 for a plain acquire, which is exclusive and cannot be extended.
@@ -35,8 +36,8 @@ pub(crate) struct Waiter {
     /// The wait timer; see [`Waiters::deadline`].
     timer: TimerId,
     /// The links in its connection's list of waiters.
-    previous: u32,
-    next: u32,
+    previous: WaiterId,
+    next: WaiterId,
 }
 
 impl Waiter {
@@ -83,8 +84,8 @@ pub(crate) struct ReattachingWaiter {
 #[derive(Debug)]
 pub(crate) struct Waiters {
     /// Indexed by owner and lock. An owner may have several waiters.
-    store: Store<Waiter>,
-    timers: Timers<u32>,
+    store: Store<Waiter, WaiterId>,
+    timers: Timers<WaiterId>,
     /// The latest receipt time of any waiter. Requests from two connections may be handled out of
     /// receipt order. A wait then runs from the later time, which keeps the timer lists sorted at
     /// no cost and never shortens a wait.
@@ -125,7 +126,7 @@ impl Waiters {
         self.replicated
     }
 
-    pub(crate) fn get(&self, id: u32) -> Option<&Waiter> {
+    pub(crate) fn get(&self, id: WaiterId) -> Option<&Waiter> {
         self.store.get(id)
     }
 
@@ -139,8 +140,8 @@ impl Waiters {
         std::iter::successors(self.get(connection.first_waiter), |waiter| self.get(waiter.next))
     }
 
-    pub(crate) fn moved(&mut self, id: u32, position: u64) {
-        if let Some(waiter) = self.store.get_mut(id) {
+    pub(crate) fn moved(&mut self, id: WaiterId, position: u64) {
+        if let Some(waiter) = self.store.get_mut(id).debug_expect("the waiter exists") {
             waiter.position = position;
         }
     }
@@ -155,13 +156,13 @@ impl Waiters {
     }
 
     /// Returns the waiter that timed out earliest, if any has, without removing it.
-    pub(crate) fn due(&self, now: Nanos) -> Option<u32> {
+    pub(crate) fn due(&self, now: Nanos) -> Option<WaiterId> {
         self.timers.due(now).copied()
     }
 
     /// Returns the waiters of this owner for this lock, in arbitrary order.
-    pub(crate) fn of_owner(&self, owner: u64, lock: u32) -> impl Iterator<Item = (u32, &Waiter)> {
-        let found = self.store.with_hash(self.seed.of_owner(owner, lock));
+    pub(crate) fn of_owner(&self, owner: u64, lock: LockId) -> impl Iterator<Item = (WaiterId, &Waiter)> {
+        let found = self.store.with_hash(self.seed.of_owner(owner, lock.0));
         found.filter(move |(_, waiter)| waiter.owner == owner && waiter.lock == lock)
     }
 
@@ -169,10 +170,10 @@ impl Waiters {
     pub(crate) fn insert(
         &mut self,
         new_waiter: NewWaiter,
-        lock: u32,
+        lock: LockId,
         connections: &mut Connections,
-        join: impl FnOnce(u32) -> u64,
-    ) -> u32 {
+        join: impl FnOnce(WaiterId) -> u64,
+    ) -> WaiterId {
         let NewWaiter { connection, owner, received, wait_secs, lease_secs, limit, keeps_place } = new_waiter;
         self.latest_received = self.latest_received.max(received);
         let id = self.store.next_id();
@@ -192,12 +193,12 @@ impl Waiters {
             keeps_place,
             is_replicated: false,
             timer: self.timers.set(self.latest_received, u16::from(wait_secs), id),
-            previous: NONE,
+            previous: WaiterId::NONE,
             next,
         };
         self.next_arrival += 1;
         let seed = self.seed;
-        self.store.insert(waiter, |waiter| seed.of_owner(waiter.owner, waiter.lock));
+        self.store.insert(waiter, |waiter| seed.of_owner(waiter.owner, waiter.lock.0));
         if let Some(unreplicated) = self.unreplicated.as_mut().filter(|_| keeps_place) {
             let is_present = |id, arrival| self.store.get(id).is_some_and(|waiter| waiter.arrival == arrival);
             unreplicated.push(id, waiter.arrival);
@@ -210,8 +211,8 @@ impl Waiters {
     ///
     /// Its reported lease end then counts from `received`. Clients subtract a fraction of that time
     /// for clock drift, which after a long wait would exceed the lease.
-    pub(crate) fn extend(&mut self, id: u32, received: Nanos, wait_secs: u8) {
-        let Some(waiter) = self.store.get_mut(id) else { return };
+    pub(crate) fn extend(&mut self, id: WaiterId, received: Nanos, wait_secs: u8) {
+        let Some(waiter) = self.store.get_mut(id).debug_expect("the waiter exists") else { return };
         waiter.set_received(received);
         self.latest_received = self.latest_received.max(received);
         let wanted = self.latest_received.saturating_add(u64::from(wait_secs) * SECOND);
@@ -222,7 +223,7 @@ impl Waiters {
     }
 
     /// Replaces a waiter's limit and returns its previous state, unless the old or the new limit is exclusive.
-    pub(crate) fn change_limit(&mut self, id: u32, limit: u16) -> Option<Waiter> {
+    pub(crate) fn change_limit(&mut self, id: WaiterId, limit: u16) -> Option<Waiter> {
         let waiter = self.store.get_mut(id).filter(|waiter| waiter.limit > 1 && limit > 1)?;
         Some(std::mem::replace(waiter, Waiter { limit, ..*waiter }))
     }
@@ -286,7 +287,7 @@ impl Waiters {
     }
 
     /// Returns the oldest waiter that is due for replication.
-    fn next_old(&mut self) -> Option<u32> {
+    fn next_old(&mut self) -> Option<WaiterId> {
         let unreplicated = self.unreplicated.as_mut()?;
         loop {
             let (id, arrival) = unreplicated.first().filter(|&(_, arrival)| arrival < self.old_before)?;
@@ -298,8 +299,8 @@ impl Waiters {
     }
 
     /// Marks a waiter as restored from the log, with entry number `place`.
-    pub(crate) fn restored(&mut self, id: u32, place: u64) {
-        if let Some(waiter) = self.store.get_mut(id) {
+    pub(crate) fn restored(&mut self, id: WaiterId, place: u64) {
+        if let Some(waiter) = self.store.get_mut(id).debug_expect("the waiter exists") {
             (waiter.arrival, waiter.is_replicated) = (place, true);
             self.replicated += 1;
             self.skip_entry_number(place);
@@ -307,9 +308,9 @@ impl Waiters {
     }
 
     /// Removes a waiter from every index except its key's queue.
-    pub(crate) fn remove(&mut self, id: u32, connections: &mut Connections) -> Option<Waiter> {
+    pub(crate) fn remove(&mut self, id: WaiterId, connections: &mut Connections) -> Option<Waiter> {
         let seed = self.seed;
-        let waiter = self.store.remove(id, |waiter| seed.of_owner(waiter.owner, waiter.lock))?;
+        let waiter = self.store.remove(id, |waiter| seed.of_owner(waiter.owner, waiter.lock.0))?;
         self.timers.cancel(waiter.timer);
         self.replicated -= usize::from(waiter.is_replicated);
         self.unlink(&waiter, connections);
@@ -317,21 +318,26 @@ impl Waiters {
     }
 
     /// Moves a waiter to another connection. Its queue position and deadline do not change.
-    pub(crate) fn move_to(&mut self, id: u32, reattaching: ReattachingWaiter, connections: &mut Connections) {
-        let Some(&before) = self.store.get(id) else { return };
+    pub(crate) fn move_to(
+        &mut self,
+        id: WaiterId,
+        reattaching: ReattachingWaiter,
+        connections: &mut Connections,
+    ) {
+        let Some(&before) = self.store.get(id).debug_expect("the waiter exists") else { return };
         self.unlink(&before, connections);
         let state = connections.entry(reattaching.connection);
         state.has_attached = true;
         let next = self.link(id, state);
-        if let Some(waiter) = self.store.get_mut(id) {
+        if let Some(waiter) = self.store.get_mut(id).debug_expect("the waiter exists") {
             let ReattachingWaiter { connection, received, lease_secs, .. } = reattaching;
             waiter.set_received(received);
-            *waiter = Waiter { connection, lease_secs, previous: NONE, next, ..*waiter };
+            *waiter = Waiter { connection, lease_secs, previous: WaiterId::NONE, next, ..*waiter };
         }
     }
 
     /// Pushes a waiter onto a connection's list and returns the previous head.
-    fn link(&mut self, id: u32, connection: &mut Connection) -> u32 {
+    fn link(&mut self, id: WaiterId, connection: &mut Connection) -> WaiterId {
         connection.in_flight += 1;
         let next = std::mem::replace(&mut connection.first_waiter, id);
         if let Some(next) = self.store.get_mut(next) {
@@ -352,9 +358,9 @@ impl Waiters {
     }
 
     pub(crate) fn check(&self) -> Result<(), &'static str> {
-        self.store.check(|waiter| self.seed.of_owner(waiter.owner, waiter.lock))?;
+        self.store.check(|waiter| self.seed.of_owner(waiter.owner, waiter.lock.0))?;
         self.timers.check()?;
-        let is_timed = |(id, waiter): (u32, &Waiter)| {
+        let is_timed = |(id, waiter): (WaiterId, &Waiter)| {
             self.timers.get(waiter.timer).is_some_and(|(_, &timed)| timed == id)
         };
         ensure(self.store.iter().all(is_timed), "each wait has a timer")?;
@@ -362,7 +368,7 @@ impl Waiters {
         let replicated = self.store.iter().filter(|(_, waiter)| waiter.is_replicated).count();
         ensure(self.replicated == replicated, "the replicated queue entry count is correct")?;
         let Some(unreplicated) = &self.unreplicated else { return Ok(()) };
-        let is_next = |(id, waiter): (u32, &Waiter)| {
+        let is_next = |(id, waiter): (WaiterId, &Waiter)| {
             waiter.is_replicated
                 || !waiter.keeps_place
                 || unreplicated.iter().any(|next| next == (id, waiter.arrival))
@@ -371,9 +377,9 @@ impl Waiters {
     }
 
     /// Checks a connection's list of waiters and returns its length.
-    pub(crate) fn check_list(&self, connection: ConnId, first: u32) -> Result<u32, &'static str> {
-        let (mut count, mut previous, mut next) = (0, NONE, first);
-        while next != NONE {
+    pub(crate) fn check_list(&self, connection: ConnId, first: WaiterId) -> Result<u32, &'static str> {
+        let (mut count, mut previous, mut next) = (0, WaiterId::NONE, first);
+        while next != WaiterId::NONE {
             let waiter = self.store.get(next).ok_or("each entry in a connection's list is a waiter")?;
             let is_linked = (waiter.connection, waiter.previous) == (connection, previous);
             ensure(is_linked, "a connection's list is doubly linked and has only its own waiters")?;
