@@ -4,6 +4,7 @@ pub(crate) mod acknowledgements;
 mod adaptive_timeout;
 pub(crate) mod append;
 pub(crate) mod backup_heartbeats;
+mod commit_pacer;
 pub(crate) mod hello;
 pub(crate) mod network;
 pub(crate) mod peers;

@@ -26,6 +26,7 @@ use crate::storage::log::{Log, STALL_TIMEOUT};
 use crate::transport::acknowledgements::Acknowledgements;
 use crate::transport::adaptive_timeout::AdaptiveTimeout;
 use crate::transport::append::{Append, AppendResponse};
+use crate::transport::commit_pacer::CommitPacer;
 use crate::transport::peers::{Peers, Use};
 use crate::transport::piggyback::Piggyback;
 use crate::transport::pipeline::{Appended, pipeline};
@@ -316,12 +317,14 @@ impl RaftNetworkV2<Types> for Link {
             }))
         } else {
             let link = &*self;
-            let send = |request: AppendEntriesRequest<Types>| {
+            let mut pacer = CommitPacer::default();
+            let send = move |mut request: AppendEntriesRequest<Types>| {
                 // An empty append would restart the follower's election timeout, like a heartbeat.
                 let is_dispensable = request.entries.is_empty() || fault!(SuspendsReplication);
                 if is_dispensable && link.health.lock().is_probed(link.target) {
                     async { Err(unusable("this leader cannot commit")) }.left_future()
                 } else {
+                    pacer.pace(Instant::now(), &mut request);
                     link.append(request).right_future()
                 }
             };
