@@ -3,6 +3,7 @@
 //! openraft defers a purge while a replication stream needs any of its entries. Such a stream is therefore
 //! failed. openraft then purges the entries, and sends the follower a snapshot.
 
+use std::collections::VecDeque;
 use std::future::Future;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -31,11 +32,11 @@ pub(super) fn pipeline<F: Future<Output = Appended>>(
     // The first entry that this stream has sent and the follower has not acknowledged.
     let needed = Arc::new(AtomicU64::new(u64::MAX));
     let (sent, acknowledged) = (Arc::clone(&needed), Arc::clone(&needed));
-    let responses = requests.map(move |request| {
+    let calls = requests.map(move |request| {
         sent.fetch_min(request.prev_log_id.next_index(), Ordering::Relaxed);
-        send(request)
+        Box::pin(send(request))
     });
-    let mut responses = responses.buffered(PIPELINE);
+    let mut responses = in_order(calls);
     let overtaken = async move {
         // The sender lives as long as the log.
         let _ = first_retained.wait_for(|first| *first > needed.load(Ordering::Relaxed)).await;
@@ -54,14 +55,56 @@ pub(super) fn pipeline<F: Future<Output = Appended>>(
     })
 }
 
+/// Like `buffered`, but polls only the oldest call, because a call is sent even if its future is not polled.
+/// `buffered` also wakes its own task after each new call, which polls the whole replication stream again.
+fn in_order<F: Future + Unpin>(
+    calls: impl Stream<Item = F> + Unpin,
+) -> impl Stream<Item = F::Output> + Unpin {
+    let (mut calls, mut in_flight) = (calls.fuse(), VecDeque::<F>::new());
+    stream::poll_fn(move |context| {
+        loop {
+            if let Some(oldest) = in_flight.front_mut()
+                && let Poll::Ready(response) = oldest.poll_unpin(context)
+            {
+                in_flight.pop_front();
+                return Poll::Ready(Some(response));
+            }
+            if in_flight.len() == PIPELINE {
+                return Poll::Pending;
+            }
+            match calls.poll_next_unpin(context) {
+                Poll::Ready(Some(call)) => in_flight.push_back(call),
+                Poll::Ready(None) if in_flight.is_empty() => return Poll::Ready(None),
+                Poll::Ready(None) | Poll::Pending => return Poll::Pending,
+            }
+        }
+    })
+}
+
 #[cfg(test)]
 mod tests {
+    use std::cell::Cell;
     use std::pin::pin;
 
     use openraft::EntryPayload;
+    use tokio::sync::oneshot;
 
     use super::*;
     use crate::types::raft::{Entry, LogId, Vote};
+
+    #[test]
+    fn calls_in_flight_are_bounded_and_complete_in_order() {
+        let (senders, calls): (Vec<_>, Vec<_>) = (0..=PIPELINE).map(|_| oneshot::channel()).unzip();
+        let sent = Cell::new(0);
+        let mut responses = in_order(stream::iter(calls).inspect(|_| sent.set(sent.get() + 1)));
+        for (index, sender) in senders.into_iter().enumerate().rev() {
+            assert!(responses.next().now_or_never().is_none());
+            assert_eq!(sent.get(), PIPELINE);
+            sender.send(index).unwrap();
+        }
+        let responses = responses.collect::<Vec<_>>().now_or_never().unwrap();
+        assert!(responses.into_iter().eq((0..=PIPELINE).map(Ok)));
+    }
 
     #[tokio::test]
     async fn a_stream_fails_once_an_unacknowledged_entry_is_purged() {
