@@ -1,9 +1,11 @@
 //! The Raft log. Reads are served from memory. With a data directory, writes also go to disk.
 
 use std::fmt::Debug;
+use std::future::poll_fn;
 use std::io;
 use std::ops::RangeBounds;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::Poll;
 use std::time::Duration;
 
 use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
@@ -235,15 +237,21 @@ impl RaftLogStorage<Types> for Log {
         I: IntoIterator<Item = Entry> + Send,
         I::IntoIter: Send,
     {
+        let Some(disk) = &self.disk else {
+            self.lock().entries.extend(entries.into_iter());
+            callback.io_completed(Ok(()));
+            // Another task forwards the completion to the Raft core. If that task runs now, the core handles the
+            // completion in its current loop iteration. Each further iteration would rebuild all metrics.
+            yield_to_ready_tasks().await;
+            return Ok(());
+        };
         let entries = entries.into_iter().collect::<Vec<_>>();
         self.lock().entries.extend(entries.iter().cloned());
-        match &self.disk {
-            Some(disk) if fault!(AcknowledgesBeforeSync) => {
-                disk.note(Write::Append(entries));
-                callback.io_completed(Ok(()));
-            }
-            Some(disk) => disk.write(Write::Append(entries), Completion::Flushed(callback)).await,
-            None => callback.io_completed(Ok(())),
+        if fault!(AcknowledgesBeforeSync) {
+            disk.note(Write::Append(entries));
+            callback.io_completed(Ok(()));
+        } else {
+            disk.write(Write::Append(entries), Completion::Flushed(callback)).await;
         }
         Ok(())
     }
@@ -263,9 +271,21 @@ impl RaftLogStorage<Types> for Log {
     }
 }
 
+/// Yields once. Unlike tokio's `yield_now`, it does not wait for the runtime to poll for I/O, which is a system call.
+async fn yield_to_ready_tasks() {
+    let mut has_yielded = false;
+    poll_fn(|context| {
+        if std::mem::replace(&mut has_yielded, true) {
+            return Poll::Ready(());
+        }
+        context.waker().wake_by_ref();
+        Poll::Pending
+    })
+    .await;
+}
+
 #[cfg(test)]
 mod tests {
-    use std::future::poll_fn;
     use std::pin::pin;
     use std::sync::atomic::{AtomicUsize, Ordering};
 
