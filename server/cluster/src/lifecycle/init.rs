@@ -155,7 +155,7 @@ impl Init {
         let deadline = Instant::now() + self.wait;
         for (slot, addresses @ Slot { name, peer: address, client }) in self.slots.iter() {
             let (peer, hello) = self.reach(addresses, deadline).await?;
-            let member = Member { slot, peer: address.clone(), client: client.clone() };
+            let member = Member::with_addresses(slot, address.clone(), client.clone());
             candidates.push(Candidate { name: name.clone(), peer, member, hello, is_survivor: false });
         }
         Ok(candidates)
@@ -206,7 +206,7 @@ impl Init {
                 return Err(InitError::WrongMember { name, address: member.peer.clone() });
             };
             if theirs != member {
-                let Member { peer, client, .. } = theirs.clone();
+                let (peer, client) = (theirs.peer.clone(), theirs.client.clone());
                 return Err(InitError::OtherAddresses { name, peer, client });
             }
             match (hello.cluster, hello.quorum_lost || *is_survivor) {

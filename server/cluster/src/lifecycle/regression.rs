@@ -73,7 +73,7 @@ pub(crate) async fn check_at_startup(inner: &Inner, found: &OpenedNode) -> Verdi
 pub(crate) async fn detected(running: &Running) {
     loop {
         running.append_rejected.notified().await;
-        let addresses = running.others().map(|(_, member)| member.peer).collect::<BTreeSet<_>>();
+        let addresses = running.others().map(|(_, member)| member.peer.clone()).collect::<BTreeSet<_>>();
         let peers = addresses.iter().map(|address| running.peers.at_address(address)).collect::<Vec<_>>();
         match check(&peers, &running.log, &running.state_machine).await {
             Verdict::Regressed => return,

@@ -174,7 +174,8 @@ async fn unmoved_nodes(inner: &Inner, found: &OpenedNode) -> BTreeMap<NodeId, He
         // Members can get each other's addresses. The node ID would not do: this log can predate a replacement.
         let is_same_member =
             hello.name() == Some(found.roster.name(logged.slot)) || fault!(IdentifiesMembersByAddress);
-        let configured = Member { slot: logged.slot, ..hello.member.clone()? };
+        let reported = hello.member.as_ref()?;
+        let configured = Member::with_addresses(logged.slot, reported.peer.clone(), reported.client.clone());
         (hello.cluster == found.identity.cluster && is_same_member && configured == *logged)
             .then_some((node, hello))
     });
@@ -210,7 +211,8 @@ async fn check_new_addresses(inner: &Inner, cluster: ClusterId) -> Result<Vec<(N
 }
 
 async fn check_old_addresses(inner: &Inner, cluster: ClusterId, moved: &[&Member]) -> Result<(), String> {
-    let checks = moved.iter().map(async |Member { peer, .. }| {
+    let checks = moved.iter().map(async |member| {
+        let peer = &member.peer;
         let Ok(hello) = hello(&inner.anonymous_peers.at_address(peer)).await else { return Ok(()) };
         // An old address can lead to a readdressed process, as after a change from IP addresses to host names.
         let is_readdressed = describe(&inner.anonymous_peers.at_address(peer))

@@ -81,7 +81,7 @@ fn open_or_create(data_dir: &DataDir, config: &Config) -> Result<Option<OpenedNo
     if let Some(found) = data_dir.find(config)? {
         return Ok(Some(found));
     }
-    let member = Member { slot: 0, peer: String::new(), client: String::new() };
+    let member = Member::with_addresses(0, String::new(), String::new());
     let incarnation = random().map_err(DataDirError::Random)?;
     let form = Form {
         cluster: random().map_err(DataDirError::Random)?.max(1),

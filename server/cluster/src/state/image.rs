@@ -162,7 +162,7 @@ mod tests {
         let grant = Effect::Grant { key: b"k", owner: 1, token: 1000, lease_secs: 9 };
         record::encode([grant].into_iter(), &mut bytes);
         assert!(image.replica.apply(5 * SECOND, 4, epoch, 1, &bytes).unwrap());
-        let member = Member { slot: 1, peer: "p:1".to_owned(), client: "c:1".to_owned() };
+        let member = Member::with_addresses(1, "p:1".to_owned(), "c:1".to_owned());
         image.registry.admit(77, member);
         image
     }

@@ -165,7 +165,7 @@ mod tests {
     use super::*;
 
     fn member(slot: u8) -> Member {
-        Member { slot, peer: "p:1".to_owned(), client: "c:1".to_owned() }
+        Member::with_addresses(slot, "p:1".to_owned(), "c:1".to_owned())
     }
 
     #[test]

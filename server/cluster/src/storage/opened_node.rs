@@ -9,7 +9,7 @@ use crate::storage::identity::Identity;
 use crate::storage::log::Log;
 use crate::storage::state_machine::StateMachine;
 use crate::types::config::{Config, StartMode};
-use crate::types::raft::{Command, Entry, Member, Membership};
+use crate::types::raft::{Command, Entry, Membership};
 use crate::types::roster::Roster;
 
 /// A node that was recovered from, or created in, a data directory.
@@ -84,11 +84,11 @@ impl OpenedNode {
             return Err(DataDirError::OtherSlot { path, theirs: name, ours: own.name.clone() });
         }
         // The log wins: a crash can leave the identity with the old addresses.
-        let known @ Member { peer, client, .. } = self.membership.get_node(node).unwrap_or(member);
+        let known = self.membership.get_node(node).unwrap_or(member);
         if known.is_at(own) || self.is_sole_voter() || matches!(mode, StartMode::Readdress(_)) {
             return Ok(());
         }
-        let theirs = format!("{peer}@{client}");
+        let theirs = format!("{}@{}", known.peer, known.client);
         let ours = format!("{}@{} (domain {})", own.peer, own.client, self.identity.cluster_id());
         Err(DataDirError::OtherAddress { path, node: name, theirs, ours })
     }

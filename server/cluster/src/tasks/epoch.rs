@@ -43,7 +43,8 @@ impl Running {
         let leader = metrics.current_leader.and_then(|node| {
             let member = self.relocations.locate(node, membership.get_node(&node)?);
             // A new node replays the log of a former standalone server from its start.
-            (node == self.node || !member.is_standalone()).then_some(Leader { node, client: member.client })
+            (node == self.node || !member.is_standalone())
+                .then_some(Leader { node, client: member.client.clone() })
         });
         let has_begun = membership.voter_ids().next().is_some();
         let votes = membership.get_joint_config().iter().all(|voters| voters.contains(&self.node));
@@ -72,7 +73,7 @@ pub(crate) async fn run(inner: Arc<Inner>, running: Arc<Running>) {
         let abandoned_epoch = *abandoned.borrow_and_update();
         let successor = successor.filter(|_| leader_term.is_some());
         let successor =
-            successor.and_then(|node| Some(Leader { node, client: running.member(node)?.client }));
+            successor.and_then(|node| Some(Leader { node, client: running.member(node)?.client.clone() }));
         inner.update_state(|state| {
             if has_begun && state.stage == Stage::Forming {
                 state.stage = Stage::Member;

@@ -48,7 +48,7 @@ pub(crate) async fn watch(inner: Arc<Inner>, running: Arc<Running>) {
         // A cluster whose nodes are too far apart may never replicate its membership.
         let roster = running.roster();
         let configured = inner.others().map(|(_, slot)| (slot.name.as_str(), slot.peer.clone()));
-        let logged = running.others().map(|(_, member)| (roster.name(member.slot), member.peer));
+        let logged = running.others().map(|(_, member)| (roster.name(member.slot), member.peer.clone()));
         let peers = configured.chain(logged).collect::<BTreeMap<_, _>>();
         for (name, address) in peers {
             // Other tasks report unreachable peers.

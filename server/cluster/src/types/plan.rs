@@ -143,7 +143,7 @@ mod tests {
             let error = Resize::new(&roster, &BTreeMap::new(), &slots(target)).unwrap_err();
             assert!(error.contains("both add and remove"), "{error}");
         }
-        let moved = Member { slot: 1, peer: "z:1".to_owned(), client: "b:2".to_owned() };
+        let moved = Member::with_addresses(1, "z:1".to_owned(), "b:2".to_owned());
         let error = Resize::new(&roster, &[(1, &moved)].into(), &slots("abcde")).unwrap_err();
         assert!(error.contains("member b is at z:1@b:2"), "{error}");
     }

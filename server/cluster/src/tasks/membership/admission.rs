@@ -43,8 +43,9 @@ impl Inner {
                 why.unwrap_or_else(|| "this node is outdated: upgrade it".to_owned()),
             );
         }
-        let JoinRequest { incarnation, member: Member { slot, peer, client } } = join;
-        let name = running.roster().name(slot).to_owned();
+        let JoinRequest { incarnation, member } = join;
+        let name = running.roster().name(member.slot).to_owned();
+        let (peer, client) = (member.peer.clone(), member.client.clone());
         self.admit(JoinByName { incarnation, name, peer, client, is_durable: false }, &mut false).await.0
     }
 }
@@ -65,7 +66,7 @@ impl Running {
             let members = view.roster.names().join(", ");
             format!("{unknown} (it has {members}): add it with `ticketing-server resize`, or check --slot")
         })?;
-        let member = Member { slot, peer, client };
+        let member = Member::with_addresses(slot, peer, client);
         let admitted = |registry: &Registry| {
             Some(registry.replacement(slot).filter(|admitted| admitted.incarnation == incarnation)?.node)
         };
@@ -98,7 +99,7 @@ impl Running {
             return Ok(());
         };
         if planned != member {
-            let Member { peer, client, .. } = planned;
+            let (peer, client) = (&planned.peer, &planned.client);
             return Err(format!("the cluster expects this member at {peer}@{client}: check --cluster"));
         }
         if self.log.is_durable() && !is_durable {

@@ -211,7 +211,7 @@ pub(super) mod tests {
     use super::*;
 
     pub(crate) fn member(slot: u8, host: &str) -> Member {
-        Member { slot, peer: format!("{host}:1"), client: format!("{host}:2") }
+        Member::with_addresses(slot, format!("{host}:1"), format!("{host}:2"))
     }
 
     pub(in crate::tasks::membership) fn three_voters() -> View {

@@ -30,8 +30,9 @@ async fn a_heartbeat_after_a_false_alarm_restores_the_leader_lease() {
     let running = inner.running().unwrap();
 
     let identity = |node| PeerIdentity { cluster: running.identity, node };
-    let [leader, candidate] =
-        [1, 3].map(|node| Peer::new(member(1).peer, identity(node), identity(2), inner.config.peer.clone()));
+    let [leader, candidate] = [1, 3].map(|node| {
+        Peer::new(member(1).peer.as_str(), identity(node), identity(2), inner.config.peer.clone())
+    });
     let (vote, deadline) = (Vote::new_committed(1, 1), Instant::now() + Duration::from_secs(60));
     let heartbeat = async || {
         let request =
