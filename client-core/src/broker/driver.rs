@@ -98,6 +98,8 @@ pub(crate) struct Driver<S> {
     /// The deadline that `timer` is set to.
     timer_at: u64,
     multi_threaded: bool,
+    /// Several requests were pending at the last read, so it may have woken several callers.
+    had_concurrent_requests: bool,
     /// The pending write has been deferred once.
     write_deferred: bool,
     is_stalled: bool,
@@ -148,6 +150,7 @@ impl<S: Socket> Driver<S> {
             timer: Box::pin(tokio::time::sleep(Duration::ZERO)),
             timer_at: 0,
             multi_threaded: is_multi_threaded(),
+            had_concurrent_requests: false,
             write_deferred: false,
             is_stalled: false,
             is_silent: false,
@@ -242,8 +245,12 @@ impl<S: Socket> Driver<S> {
     /// Defers a write once, so that tasks woken by the last read can add their requests to it. On a
     /// single-threaded runtime they have already run. On a multi-threaded one, each request would
     /// otherwise find this task asleep and be written alone, at the cost of two wake-ups.
+    ///
+    /// Deferring wakes an idle worker thread, so the request of a single caller is written at once.
     fn defer_write(&mut self, cx: &mut Context<'_>) -> bool {
-        self.write_deferred = self.multi_threaded && !self.write_deferred && self.session.has_unsent();
+        let has_other_callers = self.had_concurrent_requests || self.session.has_concurrent_requests();
+        self.write_deferred =
+            self.multi_threaded && has_other_callers && !self.write_deferred && self.session.has_unsent();
         if self.write_deferred {
             cx.waker().wake_by_ref();
         }
@@ -268,6 +275,7 @@ impl<S: Socket> Driver<S> {
             Poll::Ready(Ok(())) if buffer.filled().is_empty() => return Err(ConnectionError::Closed),
             Poll::Ready(Ok(())) => {}
         }
+        self.had_concurrent_requests = self.session.has_concurrent_requests();
         let wake_batch = WakeBatch::begin();
         let read = self.session.read(now, buffer.filled());
         drop(wake_batch);

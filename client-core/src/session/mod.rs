@@ -174,6 +174,11 @@ impl<R: Reply> Session<R> {
         !self.state.outbox.is_empty()
     }
 
+    /// Whether more than one request is queued or awaits its response.
+    pub(crate) fn has_concurrent_requests(&self) -> bool {
+        self.state.requests.len() > 1
+    }
+
     /// Whether there is nothing to write and no outstanding response.
     pub(crate) fn is_idle(&self) -> bool {
         self.state.outstanding == 0 && self.state.outbox.is_empty()

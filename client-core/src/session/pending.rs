@@ -101,6 +101,10 @@ impl<R> PendingRequests<R> {
         Self { slots: Slab::new(), heads: HashMap::new(), serial: 0 }
     }
 
+    pub(super) fn len(&self) -> usize {
+        self.slots.len()
+    }
+
     pub(super) fn get(&self, index: usize) -> Option<&Slot<R>> {
         self.slots.get(index)
     }
