@@ -226,7 +226,7 @@ impl<S: Socket> Driver<S> {
     fn report_health(&mut self, now: u64) {
         let (is_stalled, is_silent) = (self.session.is_stalled(now), self.session.is_silent());
         self.handle.set_stalled(is_stalled || is_silent);
-        self.handle.set_outage(now, is_stalled || self.session.has_no_leader());
+        self.handle.set_outage(now, self.session.is_in_outage(now));
         // The cause may affect the other connections too.
         if self.session.take_overdue() {
             self.shared.directory.probe(Urgency::Urgent);

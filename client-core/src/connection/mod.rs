@@ -87,9 +87,9 @@ impl SessionHandle {
         self.is_stalled.load(Ordering::Relaxed)
     }
 
-    /// Whether the session is open and not stalled.
-    pub(crate) fn is_healthy(&self) -> bool {
-        !self.commands.is_closed() && !self.is_stalled()
+    /// Whether the session is open.
+    pub(crate) fn is_open(&self) -> bool {
+        !self.commands.is_closed()
     }
 
     pub(crate) fn set_stalled(&self, is_stalled: bool) {
@@ -99,8 +99,8 @@ impl SessionHandle {
         }
     }
 
-    /// When the last outage of this session ended, or `u64::MAX` during one. In an outage, the server is overdue with a
-    /// response or a keep-alive, or reports that there is no leader.
+    /// When the last outage of this session ended, or `u64::MAX` during one. In an outage, the server has missed a
+    /// keep-alive, or reports that there is no leader.
     pub(crate) fn available_since(&self) -> u64 {
         self.available_since.load(Ordering::Relaxed)
     }

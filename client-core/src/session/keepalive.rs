@@ -75,8 +75,10 @@ pub(super) struct Keepalive {
     /// Whether the server sends keep-alives: it has sent one, or it has an extension that implies
     /// them. Otherwise silence does not indicate a failure.
     server_sends_keep_alives: bool,
-    /// Whether nothing has been read since a response or a keep-alive became overdue.
+    /// Whether nothing has been read since a response became overdue.
     has_missed_response: bool,
+    /// Whether nothing has been read since a keep-alive became overdue.
+    has_missed_keep_alive: bool,
     /// When the outstanding probe started.
     probe_started_at: Option<u64>,
     leadership: LeaderStatus,
@@ -99,6 +101,7 @@ impl Keepalive {
             blocked_since: None,
             server_sends_keep_alives: supports_reattach || supports_probes,
             has_missed_response: false,
+            has_missed_keep_alive: false,
             probe_started_at: None,
             leadership: LeaderStatus::Undisputed,
             leadership_since: now,
@@ -112,6 +115,7 @@ impl Keepalive {
             *health = Liveness::Responsive;
         }
         self.has_missed_response = false;
+        self.has_missed_keep_alive = false;
         self.probe_started_at = None;
         self.server_sends_keep_alives |= keep_alive;
     }
@@ -123,7 +127,11 @@ impl Keepalive {
 
     /// Whether the server has missed a response or a keep-alive.
     pub(super) fn is_stalled(&self, now: u64) -> bool {
-        self.has_missed_response || self.keep_alive_deadline().is_some_and(|at| at <= now)
+        self.has_missed_response || self.is_keep_alive_overdue(now)
+    }
+
+    pub(super) fn is_keep_alive_overdue(&self, now: u64) -> bool {
+        self.has_missed_keep_alive || self.keep_alive_deadline().is_some_and(|at| at <= now)
     }
 
     /// When the server's next keep-alive is overdue.
@@ -213,7 +221,7 @@ impl Keepalive {
     /// # Errors
     /// A fatal error; the session must be closed.
     pub(super) fn check(&mut self, now: u64) -> Result<(), ConnectionError> {
-        self.has_missed_response = self.is_stalled(now);
+        self.has_missed_keep_alive = self.is_keep_alive_overdue(now);
         if matches!(self.health, Some(Liveness::Probed { silent_at }) if silent_at <= now) {
             self.health = Some(Liveness::Silent);
         }
@@ -237,11 +245,12 @@ impl Keepalive {
         let blocked = self.blocked_since.map_or(u64::MAX, |since| since + WRITE_TIMEOUT);
         let due = if self.blocked_since.is_none() { self.due_at() } else { u64::MAX };
         let health = match self.health {
-            Some(Liveness::Responsive) if !self.has_missed_response => self.keep_alive_deadline(),
             Some(Liveness::Probed { silent_at }) => Some(silent_at),
             Some(Liveness::Responsive | Liveness::Silent) | None => None,
         };
-        let timeout = [health, self.read_deadline(), self.deposed_deadline()].into_iter().flatten().min();
+        let keep_alive = self.health.and(self.keep_alive_deadline()).filter(|_| !self.has_missed_keep_alive);
+        let timeout =
+            [health, keep_alive, self.read_deadline(), self.deposed_deadline()].into_iter().flatten().min();
         let probe = self.probe_started_at.map_or(u64::MAX, |since| since + PROBE_TIMEOUT);
         due.min(blocked).min(probe).min(timeout.unwrap_or(u64::MAX))
     }

@@ -144,9 +144,11 @@ impl<R: Reply> Session<R> {
         self.state.keepalive.is_stalled(now)
     }
 
-    /// Whether the server reports that there is no leader. Version 1 does not require a server to update its notice.
-    pub(crate) const fn has_no_leader(&self) -> bool {
-        self.state.has_no_leader && self.state.extension
+    /// Whether the server has missed a keep-alive, or reports that there is no leader. A slow response is not an
+    /// outage, because a healthy server is also slow while thousands of waiters leave a queue.
+    pub(crate) fn is_in_outage(&self, now: u64) -> bool {
+        // Version 1 does not require a server to update its leader notice.
+        self.state.keepalive.is_keep_alive_overdue(now) || self.state.has_no_leader && self.state.extension
     }
 
     /// Whether a request with a token has become overdue since the last call.

@@ -167,6 +167,37 @@ async fn a_queued_call_fails_if_its_time_ends_in_an_outage() {
     }
 }
 
+/// While thousands of waiters leave a queue, a healthy server is slow to confirm the holder's release. That must not
+/// change the outcome of the other calls of the holder's client.
+#[tokio::test(start_paused = true)]
+async fn only_a_missed_keep_alive_turns_a_slow_server_into_an_outage() {
+    use ErrorKind::{NotConnected, Timeout};
+
+    for call in CALLS {
+        for (wait, deadline) in [(secs(5), None), (secs(30), Some(secs(5)))] {
+            for (silence, expected) in
+                [(800, Timeout), (1200, Timeout), (2300, Timeout), (2550, NotConnected)]
+            {
+                for releases in [false, true] {
+                    let (_server, broker, mut peer) = connected(Intro::complete).await;
+                    let outcome = tokio::spawn(call.failure(broker.clone(), wait, deadline));
+                    let owner = next_owner(&mut peer).await;
+                    serve(&mut peer, millis(5000 - silence), Some(1)).await;
+                    peer.send_raw(b"\n").await;
+                    sleep(millis(10)).await;
+                    if releases {
+                        tokio::spawn(async move { broker.release(KEY, 1).await });
+                    }
+                    sleep(millis(silence)).await;
+                    peer.send(Response::TimedOut { owner, key: Key::new(KEY).unwrap() }).await;
+                    let case = format!("{call:?}, {deadline:?}, {silence} ms, releases: {releases}");
+                    assert_eq!(outcome.await.unwrap(), expected, "{case}");
+                }
+            }
+        }
+    }
+}
+
 /// Returns the number of blocks that ran, out of 50,000 simultaneous calls of five clients for one key.
 async fn sale(options: HoldOptions) -> usize {
     let server = LockServer::simulated(Behaviour { extensions: Extensions::SUPPORTED, secret: None });

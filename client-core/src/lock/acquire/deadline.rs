@@ -98,13 +98,13 @@ impl Acquire {
 
     /// The error of a multi-lock acquire whose deadline passes after this, its last grant.
     pub(crate) fn deadline_after_grant(&self) -> Cause {
-        let is_healthy = self.handle.as_ref().is_some_and(|handle| handle.is_healthy());
+        let is_open = self.handle.as_ref().is_some_and(|handle| handle.is_open());
         let is_contended = self.was_queued && self.params.wait_secs > 0 && !self.ends_in_outage();
-        if is_contended && is_healthy { Cause::Deadline } else { Cause::DeadlineUnanswered }
+        if is_contended && is_open { Cause::Deadline } else { Cause::DeadlineUnanswered }
     }
 
-    /// Whether the time of a resolved acquire has ended while its server was stalled or had no leader. The key may have
-    /// become free during that outage, so even the server's own timeout does not show that it is held.
+    /// Whether the time of a resolved acquire has ended during an outage of its session. The key may have
+    /// become free meanwhile, so even the server's own timeout does not show that it is held.
     pub(super) fn ends_in_outage(&self) -> bool {
         let ended_at = || self.broker_ref.0.now().min(self.wait_ends_at());
         let waits = self.params.resolve && self.params.wait_secs > 0;
@@ -148,9 +148,11 @@ impl Acquire {
             return Cause::DeadlineUnsent;
         }
         let is_unsent = self.leave_backlog();
+        self.settle_position();
+        // Without a confirmed queue entry, even a slow response suggests that the acquire has not been served.
         let is_unanswered = self.params.wait_secs == 0
             || matches!(self.step, Step::Wait(_) | Step::Verify(..))
-            || self.handle.as_ref().is_some_and(|handle| handle.is_stalled());
+            || !self.was_queued && self.handle.as_ref().is_some_and(|handle| handle.is_stalled());
         self.cancel();
         if is_unsent {
             Cause::NotConnected(self.broker_ref.0.directory.route().error.clone())
