@@ -1,6 +1,6 @@
 //! The dialler's side of a connection: writes calls and reads responses.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::pin::pin;
 use std::time::Duration;
@@ -170,7 +170,7 @@ impl Connection {
 /// The calls in flight and their deadlines.
 #[derive(Default)]
 struct Pending {
-    calls: HashMap<u64, Waiting>,
+    calls: BTreeMap<u64, Waiting>,
     due: BTreeSet<(Instant, u64)>,
     last_response: Option<Instant>,
 }
@@ -237,7 +237,7 @@ impl Pending {
 
     fn end_all(&mut self, error: &CallError) {
         self.due.clear();
-        for (_, waiting) in self.calls.drain() {
+        for waiting in std::mem::take(&mut self.calls).into_values() {
             waiting.end.with(Err(error.clone()));
         }
     }

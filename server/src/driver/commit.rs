@@ -23,6 +23,9 @@ use crate::handover::Backlog;
 /// next batch: a few large batches give higher throughput than many small ones.
 const MAX_IN_FLIGHT: usize = 2;
 
+/// The initial capacity of a record, which saves a small batch several reallocations.
+const SMALL_RECORD_BYTES: usize = 256;
+
 /// After this long without a result, the outcome of a batch is unknown.
 const OUTCOME_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -194,7 +197,7 @@ impl<L: Log> Proposals<L> {
     }
 
     pub(crate) async fn propose(&mut self, epoch: Epoch, batch: &Batch, timings: &Arc<Timings>) {
-        let mut record = Vec::new();
+        let mut record = Vec::with_capacity(SMALL_RECORD_BYTES);
         record::encode(batch.effects(), &mut record);
         // The log retains the record for a long time, so excess capacity is released.
         let record = Bytes::from(record.into_boxed_slice());
