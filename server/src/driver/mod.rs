@@ -11,6 +11,7 @@ mod late_commits;
 mod leadership;
 pub(crate) mod recorder;
 mod ticks;
+mod timer;
 pub(crate) mod timings;
 
 use std::collections::{HashMap, VecDeque};
@@ -27,7 +28,7 @@ use ticketing_peer::ClusterId;
 use ticketing_protocol::handshake::Domain;
 use tokio::sync::{mpsc, watch};
 use tokio::task::yield_now;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use crate::busy::BusyResponses;
 use crate::client::mailbox::{Inspect, Mailbox, Message, ResponseWriter, UndeliveredGrant};
@@ -39,6 +40,7 @@ use crate::driver::interceptor::Interceptor;
 use crate::driver::leadership::Leadership;
 use crate::driver::recorder::Recorder;
 use crate::driver::ticks::TickPacer;
+use crate::driver::timer::LazyTimer;
 use crate::driver::timings::{Timings, TimingsSnapshot};
 use crate::handover::Handover;
 use crate::status::{Leader, Status};
@@ -151,6 +153,7 @@ struct Work {
     wakers: Vec<Waker>,
     grants: Grants,
     ticks: TickPacer,
+    timer: LazyTimer,
     turns: u64,
     loggable_expirations: u64,
 }
@@ -222,7 +225,7 @@ impl<L: Log, I: Interceptor> Driver<L, I> {
                 self.handle_event(event);
                 true
             }
-            () = sleep(until_due) => true,
+            () = work.timer.sleep(until_due) => true,
         }
     }
 

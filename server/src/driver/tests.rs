@@ -7,7 +7,7 @@ use ticketing_engine::{Config, SECOND};
 use ticketing_protocol::Extensions;
 use ticketing_protocol::frame::{Request, Response};
 use tokio::task::JoinHandle;
-use tokio::time::{Instant, advance};
+use tokio::time::{Instant, advance, sleep};
 
 use super::*;
 use crate::client::requests::Requests;
