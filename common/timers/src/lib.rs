@@ -187,6 +187,10 @@ impl<T> Timers<T> {
     }
 
     fn earliest(&self) -> Option<(u32, u64)> {
+        // Most of the engine's sets are empty, and it queries all of them for every request.
+        if self.is_empty() {
+            return None;
+        }
         let mut best = None;
         for (word, &bits) in self.occupied.iter().enumerate() {
             let mut bits = bits;
