@@ -87,9 +87,9 @@ impl SessionHandle {
         self.is_stalled.load(Ordering::Relaxed)
     }
 
-    /// Whether the session is open.
-    pub(crate) fn is_open(&self) -> bool {
-        !self.commands.is_closed()
+    /// Whether the session is open and not stalled.
+    pub(crate) fn is_healthy(&self) -> bool {
+        !self.commands.is_closed() && !self.is_stalled()
     }
 
     pub(crate) fn set_stalled(&self, is_stalled: bool) {

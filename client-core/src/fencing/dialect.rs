@@ -1,4 +1,4 @@
-//! The fencing SQL for each database. docs/concepts/fencing.md quotes it verbatim.
+//! The fencing SQL for each database. docs/reference/fence-table.md quotes it verbatim.
 
 use std::str::FromStr;
 

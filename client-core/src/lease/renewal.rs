@@ -160,6 +160,7 @@ async fn renewal_loop(lease: Lease) {
         let min_expiry = previous_expiry.max(requested_expiry.saturating_sub(nanos(MAX_DRIFT_MARGIN)));
         let obstacle = match lease.renew_unbounded(secs).await {
             Ok(()) if lease.expiry() <= min_expiry => LossReason::RenewalRejected,
+            // If the extended lease expires too, the next renewal was not confirmed in time.
             Ok(()) => LossReason::RenewalUnconfirmed,
             Err(error) if error.is_not_held() => return,
             Err(error) => {

@@ -98,9 +98,10 @@ impl Acquire {
 
     /// The error of a multi-lock acquire whose deadline passes after this, its last grant.
     pub(crate) fn deadline_after_grant(&self) -> Cause {
-        let is_open = self.handle.as_ref().is_some_and(|handle| handle.is_open());
+        // The call is in no queue, and the slow response may be the one that it awaits.
+        let is_healthy = self.handle.as_ref().is_some_and(|handle| handle.is_healthy());
         let is_contended = self.was_queued && self.params.wait_secs > 0 && !self.ends_in_outage();
-        if is_contended && is_open { Cause::Deadline } else { Cause::DeadlineUnanswered }
+        if is_contended && is_healthy { Cause::Deadline } else { Cause::DeadlineUnanswered }
     }
 
     /// Whether the time of a resolved acquire has ended during an outage of its session. The key may have
