@@ -30,6 +30,8 @@
 //! | Its vote request and append response differ from the released ones | Own wire types | `transport/{vote,append}.rs` |
 //! | It has one heartbeat in flight per follower | Heartbeats are pipelined | `transport/network.rs` |
 //! | It sends an empty append for every commit | The commit index is piggybacked | `transport/piggyback.rs` |
+//! | A follower wakes its state machine for every commit | The commit index advances in steps | `transport/commit_pacer.rs` |
+//! | An append that completes at once costs another iteration of its core | The append yields | `storage/log.rs` |
 //! | It retries without a pause if a follower has lost entries | Acknowledgements are tracked | `transport/acknowledgements.rs` |
 //! | A follower with a stalled disk acknowledges heartbeats | The response is withheld | `tasks/peer_service.rs` |
 //! | Its core blocks while it saves a vote, and messages accumulate | Their number is limited | `tasks/peer_service.rs` |

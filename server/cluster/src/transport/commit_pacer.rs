@@ -1,7 +1,7 @@
 //! Advances a follower's commit index in steps, so that it applies small entries in batches.
 //!
-//! Waking the state machine costs a follower several times as much as applying one small entry. A lower commit index is
-//! always safe, and delays neither the entries nor the leader's responses to clients.
+//! Waking the state machine costs a follower several times as much as applying one small entry. Raft permits a lower
+//! commit index, which delays neither the entries nor the leader's responses to clients.
 
 use std::time::Duration;
 
