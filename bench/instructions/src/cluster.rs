@@ -68,8 +68,7 @@ async fn serve(id: u8) -> Result<()> {
     if id == NODES[0] {
         (settings.init, settings.restart_grace) = (Some(true), Some(0));
     }
-    let mut secrets = Secrets::default();
-    secrets.peer_secret = Some(b"the simulated peer secret".to_vec());
+    let secrets = Secrets { peer_secret: Some(b"the simulated peer secret".to_vec()), ..Secrets::default() };
     let reason = Server::spawn(settings.validate(secrets)?).await?.failed().await;
     bail!("node {id} has stopped: {reason:?}")
 }
