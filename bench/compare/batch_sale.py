@@ -29,10 +29,11 @@ MIN_GAIN = 10
 
 DATABASE = "PostgreSQL on disk"
 
-#: For each system: its server, and whether its writes are fenced. The first word names its client in `batch_seller.py`.
+#: For each system: its server, and whether its writes are fenced.
 SYSTEMS = {
     "Ticketing standalone": ("Ticketing", "yes"),
     "Redis": ("Redis", "no"),
+    "Redis, 1 ms polling": ("Redis", "no"),
     "Ticketing cluster in memory": ("Ticketing cluster in memory", "yes"),
     "Redlock": ("Redlock", "no"),
     "Ticketing": ("Ticketing cluster", "yes"),
@@ -54,7 +55,8 @@ class Run:
 
     @property
     def client(self) -> str:
-        return self.system.split()[0]
+        """The name of the client in `batch_seller.py`."""
+        return "Ticketing" if self.system.startswith("Ticketing") else self.system
 
     @property
     def is_published(self) -> bool:
@@ -62,7 +64,8 @@ class Run:
             return False
         if self.failure:
             return self.failure == "killed holder" and self.system in ("Ticketing", "etcd", "PostgreSQL")
-        return self.is_batched or self.system in ("Ticketing", "etcd")
+        # A hundred waiters that poll every millisecond would measure only the speed of Python.
+        return self.is_batched or self.system != "Redis, 1 ms polling"
 
     def row(self) -> report.Row:
         server, fencing = SYSTEMS[self.system]

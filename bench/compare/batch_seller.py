@@ -28,15 +28,19 @@ import seats  # noqa: E402
 
 Seats = list[int | None]
 
+#: The first interval is redis-py's default.
+POLLING_SECS = {"Redis": 0.1, "Redis, 1 ms polling": 0.001}
+
 
 class RedisLock:
-    def __init__(self, address: str) -> None:
+    def __init__(self, address: str, polling_secs: float) -> None:
         import redis.asyncio
 
         self._client = redis.asyncio.Redis.from_url(f"redis://{address}")
+        self._polling_secs = polling_secs
 
     def hold(self, key: str, wait: float, lease: float, **_: float) -> contextlib.AbstractAsyncContextManager[object]:
-        return self._client.lock(key, lease, blocking_timeout=wait)
+        return self._client.lock(key, lease, sleep=self._polling_secs, blocking_timeout=wait)
 
 
 class Redlock:
@@ -115,7 +119,9 @@ async def connect(plan: Plan) -> tuple[Any, Callable[[Any, list[str]], Awaitable
         async with pool.acquire() as db, db.transaction():
             return await seats.assign(db, order_ids)
 
-    return Redlock(plan.address) if plan.client == "Redlock" else RedisLock(plan.address), sell_unfenced
+    if plan.client == "Redlock":
+        return Redlock(plan.address), sell_unfenced
+    return RedisLock(plan.address, POLLING_SECS[plan.client]), sell_unfenced
 
 
 def die_before_next_commit(seller: Seller) -> None:

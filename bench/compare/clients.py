@@ -64,7 +64,7 @@ CONTENDERS = [
     Contender("Ticketing", "Python", "Ticketing", "ticketing"),
     Contender("redis-py, `Lock`", "Python", "Redis", "redis_py"),
     Contender("redis-py, `Lock(sleep=0.001)`", "Python", "Redis", "redis_py_eager", is_published=False),
-    Contender("python-redis-lock", "Python", "Redis", "python_redis_lock", is_published=False),
+    Contender("python-redis-lock", "Python", "Redis", "python_redis_lock"),
     Contender("PostgreSQL, advisory lock", "Python", "PostgreSQL", "psycopg", is_published=False),
     Contender("Ticketing, on disk", "Python", "Ticketing on disk", "ticketing", is_published=False),
     Contender("ZooKeeper, kazoo's `Lock`", "Python", "ZooKeeper", "kazoo", is_published=False),

@@ -19,6 +19,8 @@ class Sample:
     #: The sales in each second.
     timeline: list[int] = field(default_factory=list)
     versions: list[str] = field(default_factory=list)
+    #: How often a key had too many holders. `violations` describes this too.
+    overlaps: int = 0
 
 
 def read(report: dict[str, Any]) -> Sample:
@@ -34,7 +36,7 @@ def read(report: dict[str, Any]) -> Sample:
         most_overtaken=max(overtaken([arrival for arrival, _ in key]) for key in served),
     )
     overlaps = report["alone"]["violations"] + report["contended"]["violations"]
-    return Sample(figures, describe_overlaps(overlaps), versions=report["versions"].split("; "))
+    return Sample(figures, describe_overlaps(overlaps), versions=report["versions"].split("; "), overlaps=overlaps)
 
 
 def overtaken(arrivals: list[int]) -> int:
@@ -72,7 +74,7 @@ def read_sale(trace: str, start: float, end: float) -> Sample:
         longest_stall_ms=1000 * max(later - earlier for earlier, later in pairwise([*times, end])),
         most_overtaken=overtaken(calls),
     )
-    return Sample(figures, describe_overlaps(overlaps), dict(errors), [seconds[second] for second in range(int(end - start) + 1)])
+    return Sample(figures, describe_overlaps(overlaps), dict(errors), [seconds[second] for second in range(int(end - start) + 1)], overlaps=overlaps)
 
 
 def read_batch_sale(trace: str, start: float, secs: int, survivors: int) -> tuple[Sample, dict[str, int]]:
@@ -100,7 +102,7 @@ def read_batch_sale(trace: str, start: float, secs: int, survivors: int) -> tupl
     sale = read_sale("".join(blocks), start, start + secs)
     timeline = [seconds[second] for second in range(secs)]
     figures = dict(per_sec=sum(timeline) / secs, longest_wait_ms=1000 * max(longest, unfinished))
-    return Sample(figures, sale.violations, sale.errors, timeline), confirmed
+    return Sample(figures, sale.violations, sale.errors, timeline, overlaps=sale.overlaps), confirmed
 
 
 def audit(stock: int, remaining: int, orders: dict[str, int], confirmed: dict[str, int], waiters: int) -> list[str]:

@@ -132,11 +132,19 @@ def measure(rows: Rows, arguments: argparse.Namespace) -> list[str]:
     return failures
 
 
+def to_json(run: Run, row: report.Row) -> dict[str, object]:
+    """The timeline is that of the first round. Only the batched sale has several kinds of violations, and lists them."""
+    medians, samples = row.medians(), list(row.samples.values())
+    in_secs = {name.removesuffix("ms") + "secs": value / 1000 for name, value in medians.items() if name.startswith("longest")}
+    violations = row.violations() if isinstance(run, batch_sale.Run) else sum(sample.overlaps for sample in samples)
+    return {**dataclasses.asdict(run), **medians, **in_secs, "timeline": samples[0].timeline, "errors": row.errors(), "violations": violations}
+
+
 def show(rows: Rows, arguments: argparse.Namespace) -> None:
     tables = report.tables(list(rows.values()))
     versions = sorted({version for row in rows.values() for sample in row.samples.values() for version in sample.versions})
     if arguments.json:
-        named = {str(run): {**dataclasses.asdict(run), **row.medians(), "errors": row.errors(), "violations": row.violations()} for run, row in rows.items()}
+        named = {str(run): to_json(run, row) for run, row in rows.items()}
         print(json.dumps(named if arguments.sale else {"versions": versions, "rows": list(named.values())}))
     else:
         rounds = max(max(row.samples) for row in rows.values())
@@ -157,8 +165,10 @@ def main() -> int:
         print(*(f"{run}{' (published)' * run.is_published}" for run in runs), sep="\n")
         return 0
     runs = [run for run in runs if (any(text in str(run) for text in arguments.only) if arguments.only else run.is_published)]
+    status_without_runs = 1 if arguments.sale else 2
     if not runs:
-        raise SystemExit("no run matches --only: see --list")
+        print("no run matches --only: see --list", file=sys.stderr)
+        return status_without_runs
 
     rows = {run: run.row(arguments.tasks, arguments.keys) if isinstance(run, clients.Contender) else run.row() for run in runs}
     if arguments.results.exists():
@@ -166,7 +176,8 @@ def main() -> int:
     failures = [] if arguments.redraw else measure(rows, arguments)
     rows = {run: row for run, row in rows.items() if row.samples}
     if not rows:
-        raise SystemExit("none of the selected runs has a result")
+        print("none of the selected runs has a result", file=sys.stderr)
+        return 1 if failures else status_without_runs
     show(rows, arguments)
 
     failures += [f"{run}: {violation}" for run, row in rows.items() for violation in row.violations()]

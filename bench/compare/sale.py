@@ -37,7 +37,7 @@ class Size:
 
 #: The waiters arrive during the warm-up. These runs never sell out, so the queue keeps its length.
 SHORT_QUEUE = Size(buyers=sys.maxsize, secs=2, warm_up_secs=0.5)
-LONG_QUEUE = Size(buyers=sys.maxsize, secs=3, warm_up_secs=3)
+LONG_QUEUE = Size(buyers=sys.maxsize, secs=3, warm_up_secs=6)
 QUICK = Size(buyers=5_000, waiters=250, lease_secs=2, secs=1.5)
 
 #: For each system: its server, its client in `seller.py`, and the waiters that it sustains. PostgreSQL has 100
@@ -58,8 +58,8 @@ SIGNALS = {
     "blocked event loop": signal.SIGUSR1,
 }
 
-#: The number of waiters in each scenario that has no failure.
-QUEUES = {"one buyer at a time": 1, **{f"healthy, {waiters:,} waiters": waiters for waiters in (95, 100, 1_000, 5_000, 50_000)}}
+#: The number of waiters in each scenario that has no failure, or `None` for as many as the system sustains.
+QUEUES = {"one buyer at a time": 1, "100 waiters": 100, "1,000 waiters": 1_000, "5,000 waiters": 5_000, "healthy": None}
 
 RATE, STALL = Column("per_sec", "Sales per second", has_ratio=True), Column("longest_stall_ms", "Longest stall, ms")
 
@@ -75,7 +75,7 @@ class Run:
 
     @property
     def waiters(self) -> int:
-        waiters = QUEUES.get(self.scenario, SYSTEMS[self.system][2])
+        waiters = QUEUES.get(self.scenario) or SYSTEMS[self.system][2]
         return min(waiters, 2_000) if self.scenario == "overloaded" else waiters
 
     def row(self) -> Row:
@@ -86,15 +86,12 @@ class Run:
 
 
 RUNS = [
-    *(
-        Run(system, f"healthy, {waiters:,} waiters", is_published=waiters == 1_000 or (waiters == 100 and "Redis" in pair))
-        for pair in (("Ticketing standalone", "Redis"), ("Ticketing", "etcd"))
-        for waiters in (100, 1_000, 5_000)
-        for system in pair
-    ),
-    Run("Ticketing", "healthy, 50,000 waiters", is_published=True),
+    *(Run(system, "100 waiters", is_published=True) for system in ("Ticketing standalone", "Redis", "Ticketing", "etcd")),
+    Run("Ticketing", "1,000 waiters", is_published=True),
+    *(Run(system, "healthy", is_published=True) for system in ("etcd", "Ticketing", "PostgreSQL")),
+    Run("Redis", "healthy"),
+    *(Run(system, "5,000 waiters") for system in ("Redis", "etcd")),
     Run("Ticketing", "one buyer at a time"),
-    Run("PostgreSQL", "healthy, 95 waiters"),
     *(Run("Ticketing", name) for name in ("overloaded", *SIGNALS, "partition", "leader crash")),
     *(Run(system, name) for name in ("overloaded", "killed holder") for system in ("etcd", "Redis", "PostgreSQL")),
 ]

@@ -38,7 +38,7 @@ def test_every_system_grants_locks(tmp_path: Path) -> None:
     rows = compare("--only=Python", "--only=Node", "--plot", plot)["rows"]
     assert {row["system"] for row in rows} >= {"Ticketing", "Ticketing on disk", "Redis", "Redlock", "PostgreSQL", "etcd"}
     assert {row["language"] for row in rows} == {"Python", "Node"}
-    assert all(row["longest_wait_ms"] > 0 for row in rows)
+    assert all(row["longest_wait_ms"] > 0 and row["violations"] == 0 for row in rows)
     assert plot.read_text().count('class="range"') == 2 * len(rows)
 
 
@@ -72,7 +72,7 @@ def test_every_system_sells_orders_and_batches(tmp_path: Path) -> None:
     assert len(rows) == len(runs)
     assert plot.read_text().count('class="range"') == 2 * len(systems)
     assert not any(row["errors"] for row in rows.values())
-    assert all(row["per_sec"] > 0 for row in rows.values())
+    assert all(row["per_sec"] > 0 and row["timeline"] and row["longest_wait_secs"] > 0 for row in rows.values())
 
 
 def test_the_audit_finds_each_kind_of_damage() -> None:
