@@ -44,6 +44,8 @@ pub(crate) struct Node {
     clock: Clock,
     /// The process may exit with an error once, as after a failed fsync.
     pub(crate) may_fail: bool,
+    /// The end of the last partition that keeps another node from reaching it, or 0.
+    pub(crate) partitioned_until: Time,
     /// Its node may be replaced or removed, so the process may exit.
     pub(crate) may_retire: bool,
     /// That has happened, and the process is not restarted.
@@ -147,6 +149,7 @@ impl Node {
             misconfiguration: None,
             limits: Limits::default(),
             may_fail: false,
+            partitioned_until: 0,
             may_retire: false,
             is_retired: false,
             server: Server::default(),

@@ -4,7 +4,7 @@ use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ticketing_cluster::{Init, RESTART_GRACE_SECS, StartMode};
+use ticketing_cluster::{Cluster, Init, RESTART_GRACE_SECS, StartMode};
 use ticketing_kernel::Pid;
 use ticketing_peer::{Config, Limits, Secret};
 use ticketing_server::config::Secrets;
@@ -16,10 +16,13 @@ use super::{Node, with};
 use crate::address::{ADMIN_PORT, CLIENT_PORT, PEER_PORT, address, ip};
 use crate::operator::admin_client;
 use crate::plan::Plan;
-use crate::time::Clock;
+use crate::time::{Clock, SECOND, Time};
 use crate::{context, tenants, trace};
 
 pub(super) const PEER_SECRET: &[u8] = b"the simulated peer secret";
+
+/// A joining node exits if no leader contacts it for 30 s. This allows for the drift of its clock.
+const JOIN_TIMEOUT: Time = 29 * SECOND;
 
 impl Node {
     /// Starts the server.
@@ -117,6 +120,7 @@ impl Node {
 }
 
 async fn serve(slot: u8, config: ValidSettings, mut stopped: oneshot::Receiver<()>) -> Result<(), String> {
+    let started_at = context::with(|ctx| ctx.now);
     let retires = || {
         with(slot, |_, node| {
             node.is_retired = node.may_retire;
@@ -141,13 +145,24 @@ async fn serve(slot: u8, config: ValidSettings, mut stopped: oneshot::Receiver<(
         server.reload();
         tokio::spawn(expect_policy(slot));
     };
-    drop(with(slot, |_, node| node.server.cluster.take()));
+    let may_abandon_join = with(slot, |_, node| node.server.cluster.take())
+        .is_some_and(|cluster| is_cut_off_while_joining(slot, &cluster, started_at));
     match failure {
         None => server.shutdown(pending()).await,
         Some(StopReason::Replaced) if retires() => {}
+        Some(StopReason::Failed) if may_abandon_join => {}
         Some(reason) => return Err(format!("stopped: {reason:?}")),
     }
     Ok(())
+}
+
+/// Whether a partition can have kept the leader from a joining node for the whole [`JOIN_TIMEOUT`].
+fn is_cut_off_while_joining(slot: u8, cluster: &Cluster, started_at: Time) -> bool {
+    let state = cluster.state().borrow().clone();
+    let is_joining = !state.votes && state.leader.is_none();
+    with(slot, |ctx, node| {
+        is_joining && ctx.now >= started_at + JOIN_TIMEOUT && ctx.now - JOIN_TIMEOUT < node.partitioned_until
+    })
 }
 
 /// Requires that the latest tenants file is in effect after a second in which the process runs.

@@ -69,6 +69,13 @@ impl World {
         note(format_args!("cut for {} ms: {links:?}", lasts / MILLISECOND));
         links.iter().for_each(|&link| block(link, true));
         self.cuts.extend(&links);
+        for &link in &links {
+            if let (Endpoint::Node(_), Endpoint::Node(slot)) = link {
+                server::with(slot, |ctx, node| {
+                    node.partitioned_until = node.partitioned_until.max(ctx.now.saturating_add(lasts));
+                });
+            }
+        }
         self.repair_in(lasts, move |world| {
             note(format_args!("heal {links:?}"));
             for link in links {
