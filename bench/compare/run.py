@@ -56,13 +56,16 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--sale", action="store_true", help="benchmark the sales instead, which have fixed sizes")
     parser.add_argument("--list", action="store_true", help="print the names of all runs, and exit")
     parser.add_argument("--results", metavar="FILE", type=Path, help="append each result to this file, and skip the runs that it already has [default: a new file]")
-    parser.add_argument("--redraw", action="store_true", help="measure nothing, and report the contents of --results")
+    parser.add_argument("--redraw", action="store_true", help="measure nothing, and report from --results; repeat the other options of the measurement")
     parser.add_argument("--json", action="store_true", help="print JSON instead of the tables")
     parser.add_argument("--plot", metavar="FILE", type=Path, help="write an SVG plot of the first table")
     parser.add_argument("--quick", action="store_true", help="smoke test; the results are meaningless")
     arguments = parser.parse_args()
     if arguments.plot and not arguments.plot.absolute().parent.is_dir():
         parser.error(f"--plot: directory does not exist: {arguments.plot.parent}")
+    for option, path in ("--plot", arguments.plot), ("--results", arguments.results):
+        if path and path.is_dir():
+            parser.error(f"{option}: expected a file, but this is a directory: {path}")
     if arguments.redraw and not (arguments.results and arguments.results.is_file()):
         parser.error("--redraw requires an existing --results file")
     if arguments.quick:
