@@ -37,7 +37,9 @@ def test_upstream_lock_tests_and_manual_example(server: Server, tmp_path: Path) 
         example.find("with the token")
         assert example.process.wait(TIMEOUT) == 0
         project.env["TOOZ_TEST_URL"] = f"ticketing://{server.address}"
-        suite = project.start("-m", "unittest", "-v", "-k", "lock", "-k", "acquire", "tooz.tests.test_coordination")
+        # Some tests leave a coordinator open. Without --buffer, the warning can separate a name from its result.
+        options = ["--verbose", "--buffer", "-k", "lock", "-k", "acquire"]
+        suite = project.start("-m", "unittest", *options, "tooz.tests.test_coordination")
         assert suite.process.wait(3 * TIMEOUT) == 0
         suite.find(r"Ran 28 tests.*\s+OK \(skipped=1\)")
         suite.find("test_get_lock_release_broken.* skipped")
