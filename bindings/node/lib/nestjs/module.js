@@ -42,8 +42,8 @@ function removeModule(broker, module) {
 }
 
 /**
- * Has the same shutdown hooks as `TicketingModule`, at the other end of the order, which NestJS reversed in version 11.
- * The first of the two starts the drain before any other hook waits for a locked method, and the last closes the client.
+ * This module and `CloseModule` are at the two ends of the shutdown order, which NestJS reversed in version 11. The
+ * first starts the drain before any other hook waits for a locked method, and the last closes the client.
  */
 class DrainModule {
   #broker;
@@ -63,6 +63,9 @@ class DrainModule {
   }
 }
 
+/** It is not global, because NestJS 12.8 and newer overwrite the priority of a global module with its import order. */
+class CloseModule extends DrainModule {}
+
 /** A global module that provides one `TicketBroker`, and closes it after every other module has shut down. */
 class TicketingModule {
   #broker;
@@ -70,18 +73,19 @@ class TicketingModule {
   /**
    * @internal
    * @param {TicketBroker} broker
-   * @param {Map<string, { metatype: unknown, distance: number }>} [modules] The `ModulesContainer`.
+   * @param {Map<string, { metatype: unknown }>} [modules] The `ModulesContainer`.
    */
   constructor(broker, modules) {
     this.#broker = broker;
     addModule(broker, this);
     if (!modules) warn('TICKETING_CLIENT', 'TicketingModule cannot load @nestjs/core to order its shutdown; import it before all other modules');
-    // Hooks are ordered by distance. All global modules have the same, so their import order would decide whether the
-    // client closes under a BullMQ worker or another consumer that is still running. NestJS documents no way to order
-    // them. If `distance` disappears or becomes read-only, `Reflect.set` has no effect and the import order applies.
+    // By default, the import order decides whether the client closes under a BullMQ worker or another consumer that is
+    // still running, and NestJS documents no way to change that. It sorts the hooks by the two properties below. If
+    // they disappear or become read-only, `Reflect.set` has no effect and the import order applies.
+    const ranks = new Map().set(DrainModule, -Infinity).set(CloseModule, Infinity).set(TicketingModule, Infinity);
     for (const module of modules?.values() ?? []) {
-      if (module.metatype === DrainModule) Reflect.set(module, 'distance', -Infinity);
-      if (module.metatype === TicketingModule) Reflect.set(module, 'distance', Infinity);
+      if (!ranks.has(module.metatype)) continue;
+      for (const property of ['hooksPriority', 'distance']) Reflect.set(module, property, ranks.get(module.metatype));
     }
   }
 
@@ -114,7 +118,8 @@ class TicketingModule {
       return broker;
     };
     const providers = [{ provide: TicketBroker, useFactory: create, inject }];
-    return { module: TicketingModule, global: true, imports: [...imports, DrainModule], providers, exports: [TicketBroker] };
+    const modules = [...imports, DrainModule, CloseModule];
+    return { module: TicketingModule, global: true, imports: modules, providers, exports: [TicketBroker] };
   }
 
   /**
