@@ -63,7 +63,8 @@ fn run_command(command: Command, file: Option<&Path>) -> Result<ExitCode, Config
         Command::CheckTenants { file: tenants, config } => {
             operate(operate::tenants::check(tenants, config.as_deref().or(file)))
         }
-        Command::Dev { nodes, dir, json } => operate(operate::dev::run(nodes, dir, json)),
+        // It has its own signal handlers, which stop its nodes.
+        Command::Dev { nodes, dir, json } => complete(operate::dev::run(nodes, dir, json)),
         Command::Docs { page: Page::Settings } => print(&settings_page()),
     })
 }
@@ -155,7 +156,7 @@ async fn serve(config: ValidSettings) -> Result<(), String> {
         }
     }
     info!("stopping: rejecting new acquires and draining releases (a second signal skips the drain)");
-    server.shutdown(async move { while signals.next().await != Signal::Stop {} }).await;
+    server.shutdown(async move { signals.stop().await }).await;
     Ok(())
 }
 
@@ -166,7 +167,27 @@ const fn is_removed(error: &StartError) -> bool {
     )
 }
 
+/// Runs an operator's command until it completes or a stop signal arrives.
+///
+/// A signal's default action does not apply to PID 1. Without a handler, `init` would keep running in a container that
+/// is being deleted, and could initialize nodes that lose their data in that time.
 fn operate(operation: impl Future<Output = Result<String, String>>) -> ExitCode {
+    if std::process::id() != 1 {
+        return complete(operation);
+    }
+    complete(async {
+        let mut signals =
+            Signals::catch().map_err(|error| format!("cannot install signal handlers: {error}"))?;
+        tokio::select! {
+            biased;
+            () = signals.stop() => Err("interrupted by a signal; a request in flight may still take effect".to_owned()),
+            outcome = operation => outcome,
+        }
+    })
+}
+
+/// Runs an operation to its end, and prints its outcome.
+fn complete(operation: impl Future<Output = Result<String, String>>) -> ExitCode {
     for unknown in unknown_variables(Reader::Server, std::env::vars_os()) {
         // A failure to write to standard error cannot be reported.
         let _ = writeln!(io::stderr(), "warning: {unknown}");

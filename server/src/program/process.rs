@@ -105,6 +105,13 @@ pub(crate) enum Signal {
     Reload,
 }
 
+impl Signals {
+    /// Waits for the next stop signal, and ignores the others.
+    pub(crate) async fn stop(&mut self) {
+        while self.next().await != Signal::Stop {}
+    }
+}
+
 /// The signals that the process listens for.
 #[cfg(unix)]
 pub(crate) struct Signals {

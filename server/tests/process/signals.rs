@@ -1,6 +1,10 @@
 //! Graceful shutdown.
 
-use ticketing_test_support::{Raw, Reply, Server, Signal, TIMEOUT, wait_until, wire};
+use std::net::TcpListener;
+use std::process::{Command, Stdio};
+
+use rustix::process::{Pid, kill_process};
+use ticketing_test_support::{PEER_SECRET, Raw, Reply, Server, Signal, TIMEOUT, binary, wait_until, wire};
 
 #[test]
 fn idle_server_stops_on_sigterm_and_sigint() {
@@ -97,4 +101,35 @@ fn second_signal_skips_the_drain() {
     drop(holder);
     assert!(server.wait_exit().success());
     server.wait_log("drain skipped");
+}
+
+#[test]
+#[ignore = "requires root and Linux"]
+fn a_signal_stops_a_command_that_is_pid_1() {
+    let commands = ["init --cluster", "status --admin", "finish-upgrade --admin", "replace b --admin"];
+    for (command, signal) in commands.into_iter().flat_map(|it| [(it, Signal::TERM), (it, Signal::INT)]) {
+        // These never respond, so the command keeps waiting.
+        let listeners = [(); 6].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
+        let [a, b, c, d, e, f] = listeners.each_ref().map(|it| it.local_addr().unwrap());
+        let is_init = command.starts_with("init");
+        let target = if is_init { format!("a={a}@{b},b={c}@{d},c={e}@{f}") } else { a.to_string() };
+        let mut unshare = Command::new("unshare");
+        unshare.args(["--pid", "--kill-child"]).arg(binary("ticketing-server", "ticketing-server"));
+        unshare.args(command.split(' ')).arg(target).env("TICKETING_PEER_SECRET", PEER_SECRET);
+        let container = unshare.stderr(Stdio::piped()).spawn().unwrap();
+
+        let mut connection = None;
+        listeners.iter().for_each(|it| it.set_nonblocking(true).unwrap());
+        wait_until("a connection", TIMEOUT, || {
+            connection = listeners.iter().find_map(|it| it.accept().ok());
+            connection.is_some()
+        });
+        let child = std::fs::read_to_string(format!("/proc/{0}/task/{0}/children", container.id())).unwrap();
+        kill_process(Pid::from_raw(child.trim().parse().unwrap()).unwrap(), signal).unwrap();
+
+        let output = container.wait_with_output().unwrap();
+        let text = String::from_utf8_lossy(&output.stderr);
+        assert!(text.contains("interrupted by a signal"), "{command}, {signal:?}: {text}");
+        assert_eq!(output.status.code(), Some(1));
+    }
 }

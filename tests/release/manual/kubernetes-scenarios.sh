@@ -538,7 +538,8 @@ scenario_bootstrap() {
     eventually prints "already" kubectl logs job/ticketing-init
 
     step "after the loss of the Job and all volumes, no upgrade or rollback initializes a cluster"
-    kubectl delete job ticketing-init
+    # The Job is still retrying, so wait until its pods are gone too.
+    kubectl delete job ticketing-init --cascade=foreground
     lose_all_volumes
     upgrade | prints "bootstrap=true was ignored" cat
     [ -z "$(kubectl get jobs --output name)" ]
