@@ -1,5 +1,6 @@
 //! The cells of the Node.js SDK. Node-API lets every release load the same addon.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
@@ -35,7 +36,7 @@ const OLDEST: [&str; 8] = [
 const OLDEST_FOR_FRAMEWORKS: &str = "nodejs=20.19";
 
 /// Tools of the tests, the SDK itself, and the alias of an old Knex.
-const KEPT: [&str; 5] = ["@types/", "typescript", "esbuild", "ticketing", "knex-"];
+const KEPT: [&str; 6] = ["@types/", "typescript", "esbuild", "prisma", "ticketing", "knex-"];
 
 /// The default run covers the oldest Knex and Sequelize.
 fn test_oldest(cell: &Cell) -> Result<()> {
@@ -51,7 +52,11 @@ fn test_newest(cell: &Cell) -> Result<()> {
     let sdk = test_sdk(cell);
     link_workspace(cell)?;
     let frameworks = cell.run(&mut node::framework_tests(&copy_with_newest(cell, node::FRAMEWORKS)?)?);
-    let mut drivers = fencing::node_tests(&copy_with_newest(cell, fencing::NODE)?);
+    let directory = copy_with_newest(cell, fencing::NODE)?;
+    // Prisma's CLI generates the client's code, so their versions must match. Its newest release can be ahead.
+    let client = dependencies(&directory)?.remove("@prisma/client").context("no Prisma client")?;
+    install(cell, &directory, &[format!("prisma@{client}")])?;
+    let mut drivers = fencing::node_tests(&directory);
     let databases = Databases::start()?;
     sdk.and(frameworks).and(cell.run(databases.expose(&mut drivers)))
 }
@@ -69,11 +74,16 @@ fn link_workspace(cell: &Cell) -> Result<()> {
 fn copy_with_newest(cell: &Cell, sources: &str) -> Result<PathBuf> {
     let directory = cell.copy(sources)?;
     fs::remove_file(directory.join("package-lock.json"))?;
-    let manifest: Value = serde_json::from_slice(&fs::read(directory.join("package.json"))?)?;
-    let names = manifest["devDependencies"].as_object().context("no devDependencies")?.keys();
+    let names = dependencies(&directory)?.into_keys();
     let names = names.filter(|name| !KEPT.iter().any(|kept| name.starts_with(kept)));
     install(cell, &directory, &names.map(|name| format!("{name}@latest")).collect::<Vec<_>>())?;
     Ok(directory)
+}
+
+/// The version of each development dependency in a directory's manifest.
+fn dependencies(directory: &Path) -> Result<BTreeMap<String, String>> {
+    let manifest: Value = serde_json::from_slice(&fs::read(directory.join("package.json"))?)?;
+    serde_json::from_value(manifest["devDependencies"].clone()).context("no devDependencies")
 }
 
 fn install(cell: &Cell, directory: &Path, packages: &[String]) -> Result<()> {
