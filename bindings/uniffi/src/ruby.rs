@@ -35,6 +35,14 @@ pub enum Response {
     Failed { error: TicketError, others: Vec<TicketError>, loss_reason: Option<String> },
 }
 
+/// The result of `start_block`. It is not an `Option`, because Kotlin and Swift would then refer to `Pending`.
+#[derive(Debug, uniffi::Enum)]
+#[allow(missing_docs, reason = "internal to the gem")]
+pub enum BlockStart {
+    Started,
+    Renewing { renewal: Arc<Pending> },
+}
+
 /// The options of a call that are set, by type and name.
 #[derive(Debug, uniffi::Record)]
 pub struct OptionValues {
@@ -194,11 +202,11 @@ impl Tickets {
 
     /// `enter` without the monitor, which most blocks never need. If it returns the renewal of a late grant, wait for
     /// that and call this again.
-    fn start_block(&self) -> Result<Option<Arc<Pending>>, TicketError> {
+    fn start_block(&self) -> Result<BlockStart, TicketError> {
         if let Some(renewal) = self.handle.renew_late_grant() {
-            return Ok(Some(Arc::new(Pending::submit(renewal))));
+            return Ok(BlockStart::Renewing { renewal: Arc::new(Pending::submit(renewal)) });
         }
-        Ok(self.handle.begin(None, None).map(|()| None)?)
+        Ok(self.handle.begin(None, None).map(|()| BlockStart::Started)?)
     }
 
     fn monitor(&self) -> Result<Kept, TicketError> {

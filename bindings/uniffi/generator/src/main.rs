@@ -43,5 +43,8 @@ fn main() -> Result<()> {
         generate_with_bindgen_paths(options, paths)
             .with_context(|| format!("cannot generate {directory}"))?;
     }
-    compat::patch_coroutine_resumption(&Path::new(out).join("kotlin/ticketing/ticketing_uniffi.kt"))
+    let kotlin = Path::new(out).join("kotlin/ticketing/ticketing_uniffi.kt");
+    compat::check_converters(&kotlin, "object")?;
+    compat::check_converters(&Path::new(out).join("swift/Ticketing.swift"), "struct")?;
+    compat::patch_coroutine_resumption(&kotlin)
 }

@@ -206,8 +206,8 @@ module Ticketing
 
     # Yields after the renewal of a late grant, because the call may have been cancelled meanwhile.
     def enter
-      while (renewal = Native.call { @native.start_block })
-        Native.request { renewal }
+      while (start = Native.call { @native.start_block }).renewing?
+        Native.request { start.renewal }
         yield if block_given?
       end
     end
