@@ -63,7 +63,7 @@ fn run_command(command: Command, file: Option<&Path>) -> Result<ExitCode, Config
         Command::CheckTenants { file: tenants, config } => {
             operate(operate::tenants::check(tenants, config.as_deref().or(file)))
         }
-        // It has its own signal handlers, which stop its nodes.
+        // `dev` has its own signal handlers, which stop its nodes.
         Command::Dev { nodes, dir, json } => complete(operate::dev::run(nodes, dir, json)),
         Command::Docs { page: Page::Settings } => print(&settings_page()),
     })
@@ -186,7 +186,7 @@ fn operate(operation: impl Future<Output = Result<String, String>>) -> ExitCode 
     })
 }
 
-/// Runs an operation to its end, and prints its outcome.
+/// Runs an operation to completion, and prints its outcome.
 fn complete(operation: impl Future<Output = Result<String, String>>) -> ExitCode {
     for unknown in unknown_variables(Reader::Server, std::env::vars_os()) {
         // A failure to write to standard error cannot be reported.

@@ -63,7 +63,7 @@ class DrainModule {
   }
 }
 
-/** It is not global, because NestJS 12.8 and newer overwrite the priority of a global module with its import order. */
+/** Closes the client. This module is not global, because NestJS 12.8 overwrites the `hooksPriority` of global modules. */
 class CloseModule extends DrainModule {}
 
 /** A global module that provides one `TicketBroker`, and closes it after every other module has shut down. */
@@ -80,8 +80,8 @@ class TicketingModule {
     addModule(broker, this);
     if (!modules) warn('TICKETING_CLIENT', 'TicketingModule cannot load @nestjs/core to order its shutdown; import it before all other modules');
     // By default, the import order decides whether the client closes under a BullMQ worker or another consumer that is
-    // still running, and NestJS documents no way to change that. It sorts the hooks by the two properties below. If
-    // they disappear or become read-only, `Reflect.set` has no effect and the import order applies.
+    // still running, and there is no documented way to change that. NestJS sorts the hooks by the two properties below.
+    // If they disappear or become read-only, `Reflect.set` has no effect and the import order applies.
     const ranks = new Map().set(DrainModule, -Infinity).set(CloseModule, Infinity).set(TicketingModule, Infinity);
     for (const module of modules?.values() ?? []) {
       if (!ranks.has(module.metatype)) continue;
