@@ -16,7 +16,9 @@ else
     shell=(sh -c)
 fi
 # No array may be empty: with `set -u`, the Bash 3.2 of macOS fails to expand it.
-client=(${emulator:+"$emulator"} "$bin_dir/ticketing$suffix")
+client=("$bin_dir/ticketing$suffix")
+# Wine itself sometimes exits with 0 after a program that has several threads. `start` reads the real exit code.
+if [ -n "$emulator" ]; then client=("$emulator" start /exec "${client[0]}"); fi
 
 work=$(mktemp -d)
 cd "$work"

@@ -30,4 +30,5 @@ export CONFORMANCE_CONCURRENCY=6
 # This ends only the processes of this prefix.
 trap 'wineserver --kill || true' EXIT
 wine wineboot --init
-wine "$work/runtimes/python.exe" tests/release/windows/check.py dist "Z:$work/programs" "$@"
+# Wine itself sometimes exits with 0 after a program that has several threads. `start` reads the real exit code.
+wine start /exec "$work/runtimes/python.exe" tests/release/windows/check.py dist "Z:$work/programs" "$@"
