@@ -44,7 +44,7 @@ pub(crate) struct Node {
     clock: Clock,
     /// The process may exit with an error once, as after a failed fsync.
     pub(crate) may_fail: bool,
-    /// The end of the last partition that keeps another node from reaching it, or 0.
+    /// The end of the last partition that kept another node from reaching it: 0 before the first, and the maximum during one.
     pub(crate) partitioned_until: Time,
     /// Its node may be replaced or removed, so the process may exit.
     pub(crate) may_retire: bool,

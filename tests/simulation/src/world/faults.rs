@@ -69,19 +69,22 @@ impl World {
         note(format_args!("cut for {} ms: {links:?}", lasts / MILLISECOND));
         links.iter().for_each(|&link| block(link, true));
         self.cuts.extend(&links);
-        for &link in &links {
-            if let (Endpoint::Node(_), Endpoint::Node(slot)) = link {
-                server::with(slot, |ctx, node| {
-                    node.partitioned_until = node.partitioned_until.max(ctx.now.saturating_add(lasts));
-                });
-            }
-        }
+        links.iter().for_each(|&link| self.record_partition(link));
         self.repair_in(lasts, move |world| {
             note(format_args!("heal {links:?}"));
             for link in links {
                 block(link, !remove_last(&mut world.cuts, &link));
+                world.record_partition(link);
             }
         });
+    }
+
+    /// Updates the destination of a link that was cut or healed. The planned end is unsuitable, because scripts heal early.
+    fn record_partition(&self, link: Link) {
+        let (Endpoint::Node(_), destination @ Endpoint::Node(slot)) = link else { return };
+        let is_cut =
+            self.cuts.iter().any(|&(from, to)| matches!(from, Endpoint::Node(_)) && to == destination);
+        server::with(slot, |ctx, node| node.partitioned_until = if is_cut { Time::MAX } else { ctx.now });
     }
 
     pub(super) fn slow_down(&mut self, endpoint: Endpoint, by: Time, lasts: Time) {
