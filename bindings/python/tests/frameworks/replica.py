@@ -68,14 +68,14 @@ def celery() -> None:
         for copy in range(3):
             args = BeatLazyFunc(lambda: periodic.firing), job, copy
             entries[f"{job}-{copy}"] = {"task": job, "schedule": INTERVAL_SECS, "args": args}
-    send = periodic.Scheduler.apply_entry
+    try_acquire = periodic.broker.try_acquire_sync
 
-    def apply_entry(*args: Any, **kwargs: Any) -> None:
-        # Read before the claim, which a failover can delay into the next interval.
-        vars(periodic)["firing"] = current_firing()
-        send(*args, **kwargs)
+    def claim(key: str, *args: Any, **kwargs: Any) -> Any:
+        # The key ends with the firing's time. Another reading of the clock could fall into a neighbouring interval.
+        vars(periodic)["firing"] = int(float(key.rpartition(":")[2]) // INTERVAL_SECS)
+        return try_acquire(key, *args, **kwargs)
 
-    periodic.Scheduler.apply_entry = apply_entry
+    periodic.broker.try_acquire_sync = claim
     app.conf.beat_schedule = entries
     app.worker_main(["worker", "--beat", "--concurrency=3", "--loglevel=INFO", f"--hostname={os.getpid()}"])
 
