@@ -25,12 +25,16 @@ impl World {
             || !self.narrow_links.is_empty()
             || self.nodes().iter().any(|node| self.slow_machines.contains(node));
         let must_serve = !serves && self.must_serve(leader);
-        if !must_serve || is_slow {
+        let commits = leader.is_some_and(|slot| self.commits(slot));
+        // A leader is not replaced while it commits. If it needs a degraded follower, it cannot do so promptly, so
+        // each commit counts as service.
+        let serves_slowly = commits && leader.is_some_and(|slot| self.needs_degraded_follower(slot));
+        if !must_serve || is_slow || serves_slowly {
             self.served_at = now;
         } else if now - self.served_at > MAX_OUTAGE {
             fail("Liveness", format!("a healthy quorum has not served for {} s", MAX_OUTAGE / SECOND));
         }
-        if !must_serve || leader.is_some_and(|slot| self.commits(slot)) {
+        if !must_serve || commits {
             self.progressed_at = now;
         } else if now - self.progressed_at > MAX_SLOW_OUTAGE {
             fail("Liveness", format!("a slow quorum has not committed for {} s", MAX_SLOW_OUTAGE / SECOND));
@@ -68,14 +72,26 @@ impl World {
 
     /// Whether this leader can commit promptly.
     fn serves(&self, slot: u8) -> bool {
-        let leader = Endpoint::Node(slot);
         // Established connections need no DNS.
-        let is_reachable = |node| self.works(node) && self.is_connected(leader, node);
-        self.works(leader)
-            && self.is_quorum(|slot| is_reachable(Endpoint::Node(slot)))
+        self.works(Endpoint::Node(slot))
+            && self.reaches_quorum(slot, |node| self.works(node))
             && server::with(slot, |ctx, node| {
                 node.server.committing_since.is_none_or(|since| ctx.now - since < MAX_QUORUM_WAIT)
             })
+    }
+
+    /// Whether this leader has a quorum only with a follower whose link is limited or lossy.
+    fn needs_degraded_follower(&self, slot: u8) -> bool {
+        let is_degraded = |node: Endpoint| node.machine().runs() && self.degraded.contains(&node);
+        !self.reaches_quorum(slot, |node| self.works(node))
+            && self.reaches_quorum(slot, |node| self.works(node) || is_degraded(node))
+    }
+
+    /// Whether this leader has two-way links to a quorum of nodes that satisfy `counts`.
+    fn reaches_quorum(&self, leader: u8, counts: impl Fn(Endpoint) -> bool) -> bool {
+        self.is_quorum(|slot| {
+            counts(Endpoint::Node(slot)) && self.is_connected(Endpoint::Node(leader), Endpoint::Node(slot))
+        })
     }
 
     /// Whether this leader is idle, or has proposed a batch since the last check.

@@ -187,6 +187,8 @@ pub enum Script {
     LongRestore,
     /// A tenant's secret is rotated and revoked node by node, and a follower reloads a stale file.
     TenantSecrets,
+    /// The leader needs a follower with a lossy or limited link, while another node has a healthy quorum.
+    DegradedQuorum,
 }
 
 const READER: ScriptedAcquire = ScriptedAcquire {
@@ -204,7 +206,8 @@ const LONG: ScriptedAcquire =
 
 impl Script {
     /// The scripts that last minutes, end the cluster or need an idle one, and therefore run only on request.
-    pub const LONG: [Self; 19] = [
+    pub const LONG: [Self; 20] = [
+        Self::DegradedQuorum,
         Self::TenantSecrets,
         Self::HoldsWithoutQuorum,
         Self::LongRestore,
@@ -313,7 +316,11 @@ impl Script {
             plan.nodes = 3;
         } else if matches!(
             self,
-            Self::OfflineRemoval | Self::OneReachableFollower | Self::LaggingNeighbour | Self::NarrowMajority
+            Self::OfflineRemoval
+                | Self::OneReachableFollower
+                | Self::LaggingNeighbour
+                | Self::NarrowMajority
+                | Self::DegradedQuorum
         ) {
             plan.nodes = 5;
         } else if matches!(
@@ -417,6 +424,7 @@ impl World {
             Script::MovedFollower => self.moved_follower(leader),
             Script::LongRestore => self.long_restore(leader),
             Script::TenantSecrets => self.without_loss(|world| world.tenant_secrets(leader)),
+            Script::DegradedQuorum => self.degraded_quorum(leader),
         }
     }
 

@@ -234,6 +234,26 @@ impl World {
         self.repair()
     }
 
+    /// The checker of progress requires commits, from this leader or from a successor.
+    pub(super) fn degraded_quorum(&mut self, leader: u8) -> Step {
+        let (followers, lasts) = (self.followers(leader), 20 * SECOND);
+        self.cut(between(&[Endpoint::Node(leader)], &followers[2..]), UNTIL_REPAIR);
+        if self.random.chance(0.5) {
+            let percent = self.random.pick(&[5, 30, 100]).unwrap_or(0);
+            self.lose_packets(followers[0], percent, lasts);
+        } else {
+            let bytes_per_second = self.random.between(5_000, 20_000);
+            self.limit_bandwidth(followers[0], bytes_per_second, lasts);
+        }
+        let (end, granted) = (kernel::now() + lasts, grants());
+        while kernel::now() < end {
+            self.request_grant();
+            self.pass(2 * SECOND)?;
+        }
+        self.expect("locks were granted", 0, |_| grants() > granted)?;
+        self.repair()
+    }
+
     pub(super) fn lagging_neighbour(&mut self, leader: u8) -> Step {
         let followers = self.followers(leader);
         let (neighbour, distant) = (followers[0], followers[1]);
