@@ -76,7 +76,7 @@ pub(crate) fn run(
 
     let (mut random, script) = (Random::new(seed), setup.script.unwrap_or(Script::of(seed)));
     let mix = setup.mix.unwrap_or(match setup.script {
-        Some(Script::LostResponses) => Mix::Blocks,
+        Some(Script::LostResponses | Script::IsolatedBehindBalancer) => Mix::Blocks,
         Some(_) => Mix::Basic,
         None => Mix::of(seed),
     });

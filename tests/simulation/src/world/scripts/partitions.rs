@@ -19,6 +19,9 @@ pub(super) const UNTIL_REPAIR: Time = 60 * MINUTE;
 /// A leader whose entries are dropped yields within this time, and its successor serves.
 const YIELD_TIME: Time = 7 * SECOND;
 
+/// A leader that is cut off from its peers reports that to its clients within this time.
+const NOTICE_TIME: Time = 4 * SECOND;
+
 /// Only a full-size packet exceeds this many bytes.
 const MAX_PACKET_LIMIT: u64 = 1_450;
 
@@ -28,6 +31,10 @@ const BALANCED: u8 = 1;
 fn is_degraded(slot: u8) -> bool {
     server::cluster(slot)
         .is_some_and(|cluster| cluster.state().borrow().degraded.contains(&Degradation::ReplicationStalled))
+}
+
+fn is_isolated(slot: u8) -> bool {
+    server::cluster(slot).is_some_and(|cluster| cluster.state().borrow().isolated_term.is_some())
 }
 
 pub(super) fn start_default_hold(client: u8, key: &'static str, duration: Time) {
@@ -336,8 +343,14 @@ impl World {
         // This excuses only the queue positions of that client.
         context::with(|ctx| ctx.availability(BALANCED).disturbed_at = ctx.now);
         start_default_hold(0, "default", 0);
-        self.expect_balanced("the key is handed off", 6 * SECOND, have_holds_returned)?;
-        // The ledger requires that the client's permanent holder keeps its lock.
+        let handoff_deadline = kernel::now() + 6 * SECOND;
+        // The client has no other connection, so it cannot reach the successor before the leader's notice.
+        self.expect_balanced("the leader reports its isolation", NOTICE_TIME, || {
+            context::with(|ctx| ctx.availability(BALANCED).sample(kernel::now(), false));
+            is_isolated(leader)
+        })?;
+        self.expect_balanced("the key is handed off", handoff_deadline - kernel::now(), have_holds_returned)?;
+        // The ledger requires that the client's permanent holder keeps its lock, which has time left after the notice.
         let end = kernel::now() + 10 * SECOND;
         self.expect_balanced("time passes", 11 * SECOND, || kernel::now() >= end)
     }
