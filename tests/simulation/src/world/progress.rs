@@ -26,8 +26,8 @@ impl World {
             || self.nodes().iter().any(|node| self.slow_machines.contains(node));
         let must_serve = !serves && self.must_serve(leader);
         let commits = leader.is_some_and(|slot| self.commits(slot));
-        // A leader is not replaced while it commits. If it needs a degraded follower, it cannot do so promptly, so
-        // each commit counts as service.
+        // A leader is not replaced merely because another node has better links. If it needs a degraded follower,
+        // its commits may be slow, so any progress counts as service.
         let serves_slowly = commits && leader.is_some_and(|slot| self.needs_degraded_follower(slot));
         if !must_serve || is_slow || serves_slowly {
             self.served_at = now;
@@ -80,7 +80,7 @@ impl World {
             })
     }
 
-    /// Whether this leader has a quorum only with a follower whose link is limited or lossy.
+    /// Whether this leader has a quorum only with a degraded follower, such as one with a limited or lossy link.
     fn needs_degraded_follower(&self, slot: u8) -> bool {
         let is_degraded = |node: Endpoint| node.machine().runs() && self.degraded.contains(&node);
         !self.reaches_quorum(slot, |node| self.works(node))

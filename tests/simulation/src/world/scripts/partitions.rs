@@ -241,9 +241,13 @@ impl World {
         self.repair()
     }
 
-    /// The checker of progress requires commits, from this leader or from a successor.
+    /// The degraded follower can itself be elected. The progress checker excuses such a leader, so this script has its
+    /// own bound.
     pub(super) fn degraded_quorum(&mut self, leader: u8) -> Step {
         let (followers, lasts) = (self.followers(leader), 20 * SECOND);
+        start_default_hold(0, "default", lasts + 15 * SECOND);
+        let delay = self.random.between(SECOND, 11 * SECOND);
+        self.pass(delay)?;
         self.cut(between(&[Endpoint::Node(leader)], &followers[2..]), UNTIL_REPAIR);
         if self.random.chance(0.5) {
             let percent = self.random.pick(&[5, 30, 100]).unwrap_or(0);
@@ -252,12 +256,18 @@ impl World {
             let bytes_per_second = self.random.between(5_000, 20_000);
             self.limit_bandwidth(followers[0], bytes_per_second, lasts);
         }
-        let (end, granted) = (kernel::now() + lasts, grants());
+        // A leader change can reject a request as busy, so the client keeps sending new ones.
+        let (end, mut granted_at) = (kernel::now() + lasts, kernel::now());
         while kernel::now() < end {
+            let granted = grants();
             self.request_grant();
-            self.pass(2 * SECOND)?;
+            self.pass(SECOND)?;
+            if grants() > granted {
+                granted_at = kernel::now();
+            }
+            self.expect("a lock is granted every 8 s", 0, |_| kernel::now() - granted_at < 8 * SECOND)?;
         }
-        self.expect("locks were granted", 0, |_| grants() > granted)?;
+        self.expect("the hold returns", 20 * SECOND, |_| have_holds_returned())?;
         self.repair()
     }
 
@@ -350,7 +360,7 @@ impl World {
             is_isolated(leader)
         })?;
         self.expect_balanced("the key is handed off", handoff_deadline - kernel::now(), have_holds_returned)?;
-        // The ledger requires that the client's permanent holder keeps its lock, which has time left after the notice.
+        // The ledger requires that the client's permanent holder keeps its lock, because its 10 s lease outlasts the notice.
         let end = kernel::now() + 10 * SECOND;
         self.expect_balanced("time passes", 11 * SECOND, || kernel::now() >= end)
     }
