@@ -17,12 +17,12 @@ updates:
     groups:
       maven: { update-types: [minor, patch] }
   - package-ecosystem: npm
-    directories: [/bindings/node, /tests/sdk/fencing/node, /tests/sdk/frameworks/node, /tests/server/status-page, /examples/seat-sale/shops/node, /examples/shop/express]
+    directories: [/bindings/node, /tests/sdk/fencing/node, /tests/sdk/frameworks/node, /tests/server/status-page, /examples/seat-sale/shops/node, /examples/shop/express, /examples/checkout/node]
     schedule: { interval: monthly }
     groups:
       npm: { update-types: [minor, patch] }
   - package-ecosystem: pip
-    directories: [/bindings/python, /bindings/python/tests/frameworks, /xtask, /tests/server/admin-api, /bench/compare, "/examples/*", /examples/shop/fastapi]
+    directories: [/bindings/python, /bindings/python/tests/frameworks, /xtask, /tests/server/admin-api, /bench/compare, "/examples/*", /examples/shop/fastapi, /examples/checkout/python]
     schedule: { interval: monthly }
     groups:
       pip: { update-types: [minor, patch] }

@@ -14,6 +14,8 @@ pub(crate) const FRAMEWORKS: &str = "tests/sdk/frameworks/node";
 
 const BATCHING_EXAMPLE: &str = "examples/batching/node";
 
+pub(crate) const CHECKOUT_EXAMPLE: &str = "examples/checkout/node";
+
 /// The oldest Node.js with `--test-concurrency`.
 const MIN_VERSION: (u32, u32) = (20, 10);
 

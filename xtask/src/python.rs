@@ -29,6 +29,8 @@ const FRAMEWORK_TESTS: &str = "tests/frameworks";
 /// What they need in addition to [`TEST_REQUIREMENTS`].
 pub(crate) const FRAMEWORK_REQUIREMENTS: &str = "bindings/python/tests/frameworks/requirements.txt";
 
+const CHECKOUT_REQUIREMENTS: &str = "examples/checkout/python/requirements.txt";
+
 /// Fails unless a suitable Python is installed.
 pub(crate) fn require() -> Result<()> {
     interpreter().map(drop)
@@ -51,11 +53,18 @@ pub(crate) fn prepare() -> Result<()> {
 /// Runs mypy and pyright.
 pub(crate) fn check() -> Result<()> {
     cargo::run(pytest()?.arg(TYPE_TESTS))?;
+    install_checkout_example()?;
     let mut mypy = Venv::new(TEST_VENV)?.command("mypy");
     // asyncpg has no type annotations.
     mypy.args(["--strict", "--ignore-missing-imports", "--cache-dir"]).arg(paths::target("mypy")?);
     mypy.args(["deploy/release/export.py", "deploy/release/publish.py"]);
+    mypy.args(["examples/checkout/provider.py", "examples/checkout/python"]);
     cargo::run(mypy.args(["examples/batching/python", "tests/release/examples/batching"]))
+}
+
+/// Adds the example's dependencies to the environment of [`prepare`].
+pub(crate) fn install_checkout_example() -> Result<()> {
+    Venv::new(TEST_VENV)?.install(CHECKOUT_REQUIREMENTS)
 }
 
 /// Runs the SDK's other tests.

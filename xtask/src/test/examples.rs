@@ -16,6 +16,8 @@ pub(super) fn test() -> Result<()> {
     fencing::install_node_drivers()?;
     compare::install_node_dependencies()?;
     node::install_batching_example()?;
+    node::install(node::CHECKOUT_EXAMPLE, &["--ignore-scripts"])?;
+    python::install_checkout_example()?;
     let driver = paths::target("go")?.join("batching-driver");
     cargo::run(go::command(go::BATCHING_DRIVER, &["build", "-race", "-o"])?.arg(driver))?;
     status_page::prepare()?;
