@@ -104,6 +104,7 @@ pub(crate) struct Driver<S> {
     write_deferred: bool,
     is_stalled: bool,
     is_silent: bool,
+    is_in_outage: bool,
     /// The directory considers the session suspect.
     is_suspect: bool,
     silence: watch::Sender<bool>,
@@ -154,6 +155,7 @@ impl<S: Socket> Driver<S> {
             write_deferred: false,
             is_stalled: false,
             is_silent: false,
+            is_in_outage: false,
             is_suspect: false,
             silence: watch::Sender::new(false),
             finished: false,
@@ -226,7 +228,12 @@ impl<S: Socket> Driver<S> {
     fn report_health(&mut self, now: u64) {
         let (is_stalled, is_silent) = (self.session.is_stalled(now), self.session.is_silent());
         self.handle.set_stalled(is_stalled || is_silent);
-        self.handle.set_outage(now, self.session.is_in_outage(now));
+        let outage_start = self.session.outage_start(now);
+        match (std::mem::replace(&mut self.is_in_outage, outage_start.is_some()), outage_start) {
+            (false, Some(start)) => self.handle.availability.lock().start_outage(start),
+            (true, None) => self.handle.availability.lock().end_outage(now),
+            (false, None) | (true, Some(_)) => {}
+        }
         // The cause may affect the other connections too.
         if self.session.take_overdue() {
             self.shared.directory.probe(Urgency::Urgent);

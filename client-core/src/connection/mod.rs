@@ -1,5 +1,6 @@
 //! A connection to one server: its setup, and the handle through which requests are sent.
 
+mod availability;
 mod connect;
 mod credential;
 mod handshake;
@@ -10,13 +11,15 @@ mod resolver;
 mod socket;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use ticketing_protocol::Extensions;
 use tokio::sync::mpsc;
 
 use crate::session::{LeaderStatus, Request, Urgency};
+use crate::system::mutex::Mutex;
 use crate::types::connection_error::ConnectionError;
+use availability::Availability;
 use late::LateResponses;
 
 pub(crate) use connect::{Config, Dialled, Sources, Stream, connect};
@@ -33,9 +36,10 @@ pub(crate) struct SessionHandle {
     pub(crate) address: Arc<str>,
     pub(crate) server_info: ServerInfo,
     pub(crate) late: LateResponses,
+    /// In an outage, the server has missed a keep-alive, or reports that there is no leader.
+    pub(crate) availability: Mutex<Availability>,
     commands: mpsc::UnboundedSender<Command>,
     is_stalled: AtomicBool,
-    available_since: AtomicU64,
 }
 
 /// A command for the task that owns the socket.
@@ -69,11 +73,8 @@ impl SessionHandle {
     ) -> (Arc<Self>, mpsc::UnboundedReceiver<Command>) {
         let (commands, queue) = mpsc::unbounded_channel();
         let (late, is_stalled) = (LateResponses::default(), AtomicBool::new(false));
-        let available_since = AtomicU64::new(0);
-        (
-            Arc::new(Self { connection, address, server_info, late, commands, is_stalled, available_since }),
-            queue,
-        )
+        let availability = Mutex::new(Availability::new());
+        (Arc::new(Self { connection, address, server_info, late, availability, commands, is_stalled }), queue)
     }
 
     /// Whether the socket stays open for [`late`](Self::late) responses if the session closes for this reason.
@@ -96,18 +97,6 @@ impl SessionHandle {
         // Every request reads the flag, so avoid invalidating its cache line.
         if self.is_stalled() != is_stalled {
             self.is_stalled.store(is_stalled, Ordering::Relaxed);
-        }
-    }
-
-    /// When the last outage of this session ended, or `u64::MAX` during one. In an outage, the server has missed a
-    /// keep-alive, or reports that there is no leader.
-    pub(crate) fn available_since(&self) -> u64 {
-        self.available_since.load(Ordering::Relaxed)
-    }
-
-    pub(crate) fn set_outage(&self, now: u64, is_outage: bool) {
-        if is_outage != (self.available_since() == u64::MAX) {
-            self.available_since.store(if is_outage { u64::MAX } else { now }, Ordering::Relaxed);
         }
     }
 

@@ -77,8 +77,8 @@ pub(super) struct Keepalive {
     server_sends_keep_alives: bool,
     /// Whether nothing has been read since a response became overdue.
     has_missed_response: bool,
-    /// Whether nothing has been read since a keep-alive became overdue.
-    has_missed_keep_alive: bool,
+    /// When a keep-alive became overdue, if nothing has been read since.
+    keep_alive_missed_at: Option<u64>,
     /// When the outstanding probe started.
     probe_started_at: Option<u64>,
     leadership: LeaderStatus,
@@ -101,7 +101,7 @@ impl Keepalive {
             blocked_since: None,
             server_sends_keep_alives: supports_reattach || supports_probes,
             has_missed_response: false,
-            has_missed_keep_alive: false,
+            keep_alive_missed_at: None,
             probe_started_at: None,
             leadership: LeaderStatus::Undisputed,
             leadership_since: now,
@@ -115,7 +115,7 @@ impl Keepalive {
             *health = Liveness::Responsive;
         }
         self.has_missed_response = false;
-        self.has_missed_keep_alive = false;
+        self.keep_alive_missed_at = None;
         self.probe_started_at = None;
         self.server_sends_keep_alives |= keep_alive;
     }
@@ -127,11 +127,11 @@ impl Keepalive {
 
     /// Whether the server has missed a response or a keep-alive.
     pub(super) fn is_stalled(&self, now: u64) -> bool {
-        self.has_missed_response || self.is_keep_alive_overdue(now)
+        self.has_missed_response || self.keep_alive_missed_at(now).is_some()
     }
 
-    pub(super) fn is_keep_alive_overdue(&self, now: u64) -> bool {
-        self.has_missed_keep_alive || self.keep_alive_deadline().is_some_and(|at| at <= now)
+    pub(super) fn keep_alive_missed_at(&self, now: u64) -> Option<u64> {
+        self.keep_alive_missed_at.or_else(|| self.keep_alive_deadline().filter(|&at| at <= now))
     }
 
     /// When the server's next keep-alive is overdue.
@@ -221,7 +221,7 @@ impl Keepalive {
     /// # Errors
     /// A fatal error; the session must be closed.
     pub(super) fn check(&mut self, now: u64) -> Result<(), ConnectionError> {
-        self.has_missed_keep_alive = self.is_keep_alive_overdue(now);
+        self.keep_alive_missed_at = self.keep_alive_missed_at(now);
         if matches!(self.health, Some(Liveness::Probed { silent_at }) if silent_at <= now) {
             self.health = Some(Liveness::Silent);
         }
@@ -248,7 +248,8 @@ impl Keepalive {
             Some(Liveness::Probed { silent_at }) => Some(silent_at),
             Some(Liveness::Responsive | Liveness::Silent) | None => None,
         };
-        let keep_alive = self.health.and(self.keep_alive_deadline()).filter(|_| !self.has_missed_keep_alive);
+        let keep_alive =
+            self.health.and(self.keep_alive_deadline()).filter(|_| self.keep_alive_missed_at.is_none());
         let timeout =
             [health, keep_alive, self.read_deadline(), self.deposed_deadline()].into_iter().flatten().min();
         let probe = self.probe_started_at.map_or(u64::MAX, |since| since + PROBE_TIMEOUT);

@@ -144,11 +144,12 @@ impl<R: Reply> Session<R> {
         self.state.keepalive.is_stalled(now)
     }
 
-    /// Whether the server has missed a keep-alive, or reports that there is no leader. A slow response is not an
-    /// outage, because a healthy server is also slow while thousands of waiters leave a queue.
-    pub(crate) fn is_in_outage(&self, now: u64) -> bool {
+    /// During an outage, returns when the server missed a keep-alive, or `now` if it reports that there is no leader.
+    /// A slow response is not an outage, because a healthy server is also slow while thousands of waiters leave a queue.
+    pub(crate) fn outage_start(&self, now: u64) -> Option<u64> {
         // Version 1 does not require a server to update its leader notice.
-        self.state.keepalive.is_keep_alive_overdue(now) || self.state.has_no_leader && self.state.extension
+        let has_no_leader = self.state.has_no_leader && self.state.extension;
+        self.state.keepalive.keep_alive_missed_at(now).or(has_no_leader.then_some(now))
     }
 
     /// Whether a request with a token has become overdue since the last call.

@@ -7,7 +7,7 @@ use ticketing::sans_io::Environment;
 use ticketing::{ErrorKind, HoldOptions, TicketBroker};
 use ticketing_protocol::frame::Response;
 use ticketing_protocol::{Extensions, Key};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use crate::common::lock_server::{Behaviour, LockServer};
 use crate::common::scripted::{Intro, Peer, Request, Scripted};
@@ -163,6 +163,43 @@ async fn a_queued_call_fails_if_its_time_ends_in_an_outage() {
                 let expected = if is_held { ErrorKind::Timeout } else { ErrorKind::NotConnected };
                 assert_eq!(outcome.await.unwrap(), expected, "{call:?}, {deadline:?}, {health:?}");
             }
+        }
+    }
+}
+
+/// The timeout of a distant server arrives well after the end of the wait, at 5 s. Only the server's state at that
+/// end counts, whatever happens before and afterwards.
+#[tokio::test(start_paused = true)]
+async fn an_outage_counts_only_if_it_includes_the_end_of_the_wait() {
+    use ErrorKind::{NotConnected, Timeout};
+
+    // The server's last keep-alive, and the times at which it loses and regains its leader, in ms.
+    let cases: [(u64, &[u64], ErrorKind); 9] = [
+        (2400, &[], NotConnected),
+        (2600, &[], Timeout),
+        (3400, &[], Timeout),
+        (4000, &[4900], NotConnected),
+        (4000, &[5100], Timeout),
+        (4000, &[5100, 5200], Timeout),
+        (4000, &[4800, 4900, 5100], Timeout),
+        (4000, &[4900, 5100, 5200], NotConnected),
+        (4000, &[4900, 5100, 5200, 5300], NotConnected),
+    ];
+    for call in CALLS {
+        for (keep_alive, changes, expected) in cases {
+            let (server, broker, mut peer) = connected(Intro::complete).await;
+            let start = Instant::now();
+            let outcome = tokio::spawn(call.failure(broker.clone(), secs(5), None));
+            let owner = next_owner(&mut peer).await;
+            serve(&mut peer, millis(keep_alive), Some(1)).await;
+            peer.send_raw(b"\n").await;
+            for (&at, address) in changes.iter().zip(["", &server.address].into_iter().cycle()) {
+                sleep_until(start + millis(at)).await;
+                peer.send(Response::Leader { address }).await;
+            }
+            sleep_until(start + secs(6)).await;
+            peer.send(Response::TimedOut { owner, key: Key::new(KEY).unwrap() }).await;
+            assert_eq!(outcome.await.unwrap(), expected, "{call:?}, {keep_alive} ms, {changes:?}");
         }
     }
 }

@@ -109,7 +109,7 @@ impl Acquire {
     pub(super) fn ends_in_outage(&self) -> bool {
         let ended_at = || self.broker_ref.0.now().min(self.wait_ends_at());
         let waits = self.params.resolve && self.params.wait_secs > 0;
-        waits && self.handle.as_ref().is_some_and(|handle| handle.available_since() > ended_at())
+        waits && self.handle.as_ref().is_some_and(|handle| !handle.availability.lock().includes(ended_at()))
     }
 
     /// Checks a timeout that the client has decided itself. The `B` that confirms a withdrawal is no evidence of a
