@@ -80,6 +80,12 @@ fn run(cli: &Cli) -> i32 {
             | Command::Acquire(Acquire { token_only: true, .. })
     );
     let format = Format::choose(cli.output.json, is_stdout_reserved || cli.output.human);
+    #[cfg(unix)]
+    if !matches!(cli.command, Command::Hold(_) | Command::Lock(_) | Command::Elect(_) | Command::Acquire(_))
+        && let Err(error) = signals::exit_on_stop_as_pid_1()
+    {
+        tracing::warn!(%error, "cannot install signal handlers");
+    }
     let result = match &cli.command {
         Command::Hold(lock) | Command::Lock(lock) => return lock::run(lock, &cli.connection, format),
         Command::Elect(elect) => return elect::run(elect, &cli.connection, format),

@@ -1,11 +1,12 @@
 //! `ticketing lock` forwards signals to its command, and a signal cancels its wait.
 
 use std::fs;
+use std::net::TcpListener;
 use std::process::Command;
 
 use ticketing_test_support::{Raw, Server, Signal, TIMEOUT, wait_for_queue, wait_until};
 
-use crate::common::{CommandRunExt as _, clean, first_line, shell, state, ticketing, wait_gone};
+use crate::common::{CommandRunExt as _, TICKETING, clean, first_line, shell, state, ticketing, wait_gone};
 use crate::service::Service;
 
 #[test]
@@ -184,4 +185,45 @@ fn stop_and_continue_reach_the_command() {
     wait_until("the command has resumed", TIMEOUT, || state(&pid) != Some('T'));
     fs::write(dir.path().join("stop"), "\n").unwrap();
     running.finish().expect(5);
+}
+
+#[test]
+#[ignore = "requires root and Linux"]
+fn a_signal_stops_every_command_that_is_pid_1() {
+    let commands = [
+        "top",
+        "ping",
+        "ls",
+        "show k",
+        "status",
+        "history k",
+        "forced-releases",
+        "bench",
+        "leader k",
+        "leader k --watch",
+        "renew k --token 1",
+        "release k --token 1",
+        "acquire k",
+        "hold k -- true",
+        "lock k -- true",
+    ];
+    for (command, signal) in commands.into_iter().flat_map(|it| [(it, Signal::TERM), (it, Signal::INT)]) {
+        // It never responds, so the command keeps waiting.
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        listener.set_nonblocking(true).unwrap();
+        let address = listener.local_addr().unwrap().to_string();
+        let mut unshare = clean(Command::new("unshare"));
+        unshare.args(["--pid", "--kill-child", "--mount-proc", TICKETING]).args(command.split(' '));
+        let container = unshare.env("TICKETING_SERVERS", &address).env("TICKETING_ADMIN", &address).start();
+
+        let mut connection = None;
+        wait_until(command, TIMEOUT, || {
+            connection = listener.accept().ok();
+            connection.is_some()
+        });
+        let children = format!("/proc/{0}/task/{0}/children", container.pid().as_raw_nonzero());
+        let child = fs::read_to_string(children).unwrap().trim().parse().unwrap();
+        rustix::process::kill_process(rustix::process::Pid::from_raw(child).unwrap(), signal).unwrap();
+        assert_eq!(container.finish().code, 128 + signal.as_raw(), "{command}, {signal:?}");
+    }
 }

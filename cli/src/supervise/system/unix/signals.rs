@@ -162,6 +162,20 @@ impl Signals {
     }
 }
 
+/// Emulates the default action of the stop signals for the first process of a container, to which Linux does not
+/// apply it. For commands that do not install [`Signals`].
+pub(crate) fn exit_on_stop_as_pid_1() -> io::Result<()> {
+    if std::process::id() != 1 {
+        return Ok(());
+    }
+    let ignored = ignored();
+    let stops = [Signal::INT, Signal::TERM, Signal::HUP, Signal::QUIT].into_iter();
+    for stop in stops.filter(|stop| ignored & bit(*stop) == 0).map(Signal::as_raw) {
+        flag::register_conditional_shutdown(stop, exit::of_signal(stop).into(), Arc::new(true.into()))?;
+    }
+    Ok(())
+}
+
 /// Re-raises SIGINT if it caused this exit code.
 ///
 /// A shell aborts a script on Ctrl-C only if the running command was killed by the signal.
