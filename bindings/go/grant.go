@@ -78,7 +78,10 @@ func (g *Grant) UnmarshalJSON(data []byte) error {
 }
 
 // Adopt takes over a detached lock, whichever client or language acquired it. The server confirms the grant by
-// renewing it for lease (1 s to 250 s) from now. Hand a grant to only one process.
+// renewing it for lease (1 s to 250 s) from now.
+//
+// Adoption is not exclusive: two adopters of one grant have the same token, so both pass the fencing guard. Hand a
+// grant to only one process, and store a reservation in the database instead of a lock.
 //
 // After an error, the lock is still detached. [ErrNotHeld] means that its lease has expired or that it was released,
 // and [ErrWrongDomain] that it comes from another fencing domain.

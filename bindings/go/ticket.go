@@ -42,9 +42,11 @@ func (t *Ticket) Grant() Grant {
 	return t.holding.grants()[0]
 }
 
-// Detach converts the ticket to plain data and stops auto-renewal. The lock stays held, even after [Broker.Close],
+// Detach converts the ticket to plain data. The lock stays held, even after [Broker.Close],
 // until its lease expires or a client adopts or releases it. It fails with [ErrNotHeld] after a release or detach,
 // and with [ErrInvalidInput] for a hold.
+//
+// Auto-renewal ends, and a lease is at most 250 s, so a detached lock cannot serve as a reservation.
 func (t *Ticket) Detach() (Grant, error) {
 	grants, err := t.held().detach()
 	if err != nil {

@@ -155,8 +155,10 @@ impl TicketBroker {
     /// grant by renewing it for `lease` from now (1 s to 250 s). The token does not change. The ticket
     /// takes over the share, if the grant has one.
     ///
-    /// A lease is never shortened: if more than `lease` remains, it is extended to at most twice that. A grant
-    /// carries no exclusive claim, so hand it to only one process.
+    /// A lease is never shortened: if more than `lease` remains, it is extended to at most twice that.
+    ///
+    /// Adoption is not exclusive: two adopters of one grant have the same token, so both pass the fencing
+    /// guard. Hand a grant to only one process, and store a reservation in the database instead of a lock.
     ///
     /// ```
     /// # let server = ticketing_test_support::Server::start(&[]);
@@ -191,7 +193,7 @@ impl TicketBroker {
         tickets.pop().ok_or_else(|| Invalid::KeyCount("grants", 0).into())
     }
 
-    /// Takes over 1 to 256 detached locks, all or nothing.
+    /// Takes over 1 to 256 detached locks, all or nothing. Like [`adopt`](Self::adopt), it is not exclusive.
     ///
     /// # Errors
     /// See [`adopt`](TicketBroker::adopt).

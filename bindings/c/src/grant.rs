@@ -142,13 +142,15 @@ pub unsafe extern "C" fn ticketing_ticket_info_all(
 /// Converts a ticket to plain data and frees its handle. The lock then stays held, even after the
 /// client is closed, until its lease expires, ticketing_release_token releases it or ticketing_adopt
 /// takes it over. Returns TICKETING_INVALID_INPUT for a hold, or if the ticket holds several locks.
+///
+/// Auto-renewal ends, and a lease is at most 250 s, so a detached lock cannot serve as a reservation.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ticketing_ticket_detach(ticket: TicketHandle, grant: *mut Grant) -> c_int {
     guarded(|| write_one(ticket, grant).and_then(|()| detach(ticket)))
 }
 
-/// Detaches every lock from ticketing_acquire_all. The arguments are those of
-/// ticketing_ticket_info_all. On failure, the ticket stays valid.
+/// Like ticketing_ticket_detach, for every lock from ticketing_acquire_all. The arguments are those
+/// of ticketing_ticket_info_all. On failure, the ticket stays valid.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ticketing_ticket_detach_all(
     ticket: TicketHandle,

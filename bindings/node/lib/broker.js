@@ -633,13 +633,16 @@ class TicketBroker {
    * lease (default 60 s). Rejects with `TicketNotHeld` if the lease has expired, `TicketInvalidInput` if the grant is
    * malformed, `TicketWrongDomain` if it is from another fencing domain, and otherwise like `Ticket.renew`.
    *
+   * Adoption is not exclusive: two adopters of one grant have the same token, so both pass the fencing guard. Hand a
+   * grant to only one process, and store a reservation in the database instead of a lock.
+   *
    * @overload
    * @param {GrantLike} grant
    * @param {AdoptOptions} [lease]
    * @returns {Promise<Ticket>}
    */
   /**
-   * Takes over multiple locks, all or nothing.
+   * Takes over multiple locks, all or nothing. Two adopters of the same grants both pass the fencing guard.
    *
    * @overload
    * @param {readonly GrantLike[]} grants
@@ -647,7 +650,7 @@ class TicketBroker {
    * @returns {Promise<Tickets>}
    */
   /**
-   * Takes over the grant, or the array of grants, in JSON text.
+   * Takes over the grant, or the array of grants, in JSON text. Two adopters of one grant both pass the fencing guard.
    *
    * @overload
    * @param {string} json

@@ -64,6 +64,8 @@ class Ticket extends Holding {
   /**
    * Converts the ticket to plain data, to hand the lock to another process. The lock stays held until it is adopted,
    * it is released by token, or its lease expires.
+   *
+   * Auto-renewal ends, and a lease is at most 250 s, so a detached lock cannot serve as a reservation.
    */
   detach() {
     const [remaining = 0] = Holding.detach(this);

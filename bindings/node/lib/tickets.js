@@ -65,6 +65,8 @@ class Tickets extends Holding {
   /**
    * Converts the tickets to plain data, one `Grant` per lock, in the order of `tokens`. Each lock stays held until it is
    * adopted, it is released by token, or its lease expires.
+   *
+   * Auto-renewal ends, and a lease is at most 250 s, so a detached lock cannot serve as a reservation.
    */
   detach() {
     const { domain } = this;

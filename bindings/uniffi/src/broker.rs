@@ -154,6 +154,9 @@ impl TicketBroker {
     /// Starts taking over a detached lock, from any process or language. The server confirms the grant by
     /// renewing it for `lease` seconds, and the token does not change.
     ///
+    /// Adoption is not exclusive: two adopters of one grant have the same token, so both pass the fencing
+    /// guard. Hand a grant to only one process, and store a reservation in the database instead of a lock.
+    ///
     /// The returned acquire fails with `NotHeld` if the grant is no longer valid, with `WrongDomain` if it
     /// belongs to another cluster, or like `Ticket.renew`. The lock then stays detached, as it does after
     /// `cancel`.

@@ -124,6 +124,8 @@ impl Ticket {
 
     /// Converts the ticket to plain data. The lock is then no longer released automatically, except by
     /// lease expiry. Any client can `adopt` the grant.
+    ///
+    /// Auto-renewal ends, and a lease is at most 250 s, so a detached lock cannot serve as a reservation.
     pub fn detach(&self) -> Result<Grant, TicketError> {
         Ok(self.0.take_grants()?.pop().ok_or_else(unexpected_output)?.into())
     }

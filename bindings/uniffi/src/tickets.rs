@@ -114,6 +114,8 @@ impl Tickets {
 
     /// Converts the tickets to plain data, in the order of `tokens`. The locks are then no longer
     /// released automatically, except by lease expiry.
+    ///
+    /// Auto-renewal ends, and a lease is at most 250 s, so a detached lock cannot serve as a reservation.
     pub fn detach(&self) -> Result<Vec<Grant>, TicketError> {
         Ok(self.handle.take_grants()?.into_iter().map(Grant::from).collect())
     }

@@ -121,7 +121,9 @@ fn check_grace(grace: Option<Duration>, lease: Duration, renewed: Option<&str>) 
 fn check_lease(lease: Duration, long_lease_advice: &str) -> Result<(), Failure> {
     let problem = format!("invalid --lease of {}: must be 1 s to {}", secs(lease), secs(MAX_LEASE));
     if lease > MAX_LEASE {
-        return usage(format!("{problem}; {long_lease_advice}"));
+        return usage(format!(
+            "{problem}; {long_lease_advice}; a reservation belongs in the database, not in a lock"
+        ));
     }
     if lease.is_zero() { usage(problem) } else { Ok(()) }
 }

@@ -153,6 +153,9 @@ impl TicketBroker {
 
     /// Takes over a detached lock, and renews it for `lease` from now.
     ///
+    /// Adoption is not exclusive: two adopters of one grant have the same token, so both pass the fencing
+    /// guard. Hand a grant to only one process, and store a reservation in the database instead of a lock.
+    ///
     /// # Errors
     /// See [`TicketBroker::adopt`](crate::TicketBroker::adopt).
     pub fn adopt<G: Clone + Into<PortableGrant>>(
@@ -163,7 +166,7 @@ impl TicketBroker {
         block_on(self.0.broker().adopt(grant, lease)).map(Ticket)
     }
 
-    /// Takes over 1 to 256 detached locks, all or nothing.
+    /// Takes over 1 to 256 detached locks, all or nothing. Like [`adopt`](Self::adopt), it is not exclusive.
     ///
     /// # Errors
     /// See [`TicketBroker::adopt`](crate::TicketBroker::adopt).

@@ -141,6 +141,8 @@ impl Ticket {
 
     /// Detaches the lock as plain data. The lock stays held until it is released explicitly or its lease
     /// expires.
+    ///
+    /// Auto-renewal ends, and a lease is at most 250 s, so a detached lock cannot serve as a reservation.
     #[must_use]
     pub fn into_grant(self) -> PortableGrant {
         self.0.into_grant()
@@ -175,6 +177,8 @@ impl Tickets {
 
     /// Detaches the locks as plain data. The locks stay held until they are released explicitly or their
     /// leases expire.
+    ///
+    /// Auto-renewal ends, and a lease is at most 250 s, so a detached lock cannot serve as a reservation.
     #[must_use]
     pub fn into_grants(self) -> Vec<PortableGrant> {
         self.0.into_grants()

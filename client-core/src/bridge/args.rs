@@ -300,7 +300,7 @@ mod tests {
         assert_eq!(
             spelled(args.validate("k").unwrap_err()),
             "invalid <lease> of 251 s: must be 1 s to 250 s; use <keep> to hold a lock for longer, \
-             which <hold> does by default"
+             which <hold> does by default; a reservation belongs in the database, not in a lock"
         );
         let config = Config { expect_domain: Some("`keep` invalid up_to".into()), ..Config::default() };
         assert_eq!(

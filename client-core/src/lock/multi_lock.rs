@@ -449,6 +449,8 @@ impl Tickets {
 
     /// Detaches the locks as plain data, in the order of [`tokens`](Tickets::tokens). The locks stay held
     /// until they are released explicitly or their leases expire.
+    ///
+    /// Auto-renewal ends, and a lease is at most 250 s, so a detached lock cannot serve as a reservation.
     #[must_use]
     pub fn into_grants(self) -> Vec<PortableGrant> {
         self.0.into_iter().map(Ticket::into_grant).collect()

@@ -365,6 +365,8 @@ impl Ticket {
 
     /// Detaches the lock as plain data. The lock stays held, even after the client is closed, until it is
     /// released explicitly or its lease expires. Any client can [adopt](crate::TicketBroker::adopt) it.
+    ///
+    /// Auto-renewal ends, and a lease is at most 250 s, so a detached lock cannot serve as a reservation.
     #[must_use]
     pub fn into_grant(self) -> PortableGrant {
         drop(self.holder().end(EndKind::Detach));

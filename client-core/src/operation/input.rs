@@ -187,7 +187,8 @@ pub(crate) fn check_lease(lease: Duration) -> Result<u8, Invalid> {
         Invalid::Named(message.template(if lease.is_zero() {
             ""
         } else {
-            "; use `keep` to hold a lock for longer, which `hold` does by default"
+            "; use `keep` to hold a lock for longer, which `hold` does by default; a reservation \
+             belongs in the database, not in a lock"
         }))
     })
 }
@@ -279,7 +280,7 @@ mod tests {
         assert_eq!(
             message,
             "invalid lease of 250.0000001 s: must be 1 s to 250 s; use keep to hold a lock for longer, \
-             which hold does by default"
+             which hold does by default; a reservation belongs in the database, not in a lock"
         );
         let longest = AcquireOptions { wait: Duration::MAX, ..AcquireOptions::default() };
         assert!(names(AcquireParams::check(&longest), "wait"));

@@ -557,6 +557,10 @@ class TicketBroker:
         of grants, or a JSON array, returns `Tickets`. If the call fails or is cancelled, the
         locks stay detached.
 
+        Adoption is not exclusive: two adopters of one grant have the same token, so both pass the
+        fencing guard. Hand a grant to only one process, and store a reservation in the database
+        instead of a lock.
+
         Raises `TicketNotHeld` if the lease has expired or the grant is forged, `TicketInvalidInput`
         if it is malformed, and the other errors of `Ticket.renew`.
 
@@ -577,7 +581,7 @@ class TicketBroker:
     def adopt_sync(self, grant: Sequence[Grant | Mapping[str, Any]] | list[str], lease: Seconds = ...) -> Tickets: ...
 
     def adopt_sync(self, grant: Any, lease: Seconds = DEFAULT_LEASE) -> Ticket | Tickets:
-        """Blocking variant of `adopt`."""
+        """Blocking variant of `adopt`. Two adopters of one grant both pass the fencing guard."""
         handle = run_sync(self._client.adopt, grant_json(grant), lease)
         return Tickets(handle) if handle.is_set() else Ticket(handle)
 

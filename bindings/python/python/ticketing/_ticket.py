@@ -77,6 +77,8 @@ class Ticket(TicketBase):
 
         Any client can `adopt` the grant to renew or release the lock.
 
+        Auto-renewal ends, and a lease is at most 250 s, so a detached lock cannot serve as a reservation.
+
         Raises `TicketNotHeld` if the ticket was already released or detached, `TicketInvalidInput` in a `hold`,
         and `TicketForked` in a forked child, because the lock belongs to the parent.
         """
@@ -118,6 +120,8 @@ class Tickets(TicketBase):
 
     def detach(self) -> list[Grant]:
         """Converts the tickets to plain data. The locks stay held until they are released explicitly or expire.
+
+        Auto-renewal ends, and a lease is at most 250 s, so a detached lock cannot serve as a reservation.
 
         Raises the same errors as `Ticket.detach`.
         """

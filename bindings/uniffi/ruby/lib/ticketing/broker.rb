@@ -236,6 +236,9 @@ module Ticketing
     # is a Grant, its JSON text or the parsed Hash. An Array of grants returns Tickets. Accepts +keep+ and a block
     # like #acquire.
     #
+    # Adoption is not exclusive: two adopters of one grant have the same token, so both pass the fencing guard. Hand
+    # a grant to only one process, and store a reservation in the database instead of a lock.
+    #
     # The server confirms the grant by renewing it for +lease+ seconds. Raises NotHeld if the grant is no longer
     # valid, WrongDomain if it belongs to another cluster, or the errors of Ticket#renew. The lock then stays
     # detached.

@@ -43,6 +43,8 @@ module Ticketing
 
     # Converts the ticket to a Grant, for Broker#adopt or Broker#release. Until then, the lock stays held for the
     # rest of its lease.
+    #
+    # Auto-renewal ends, and a lease is at most 250 s, so a detached lock cannot serve as a reservation.
     def detach
       detach_all.first
     end

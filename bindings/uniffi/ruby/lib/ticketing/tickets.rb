@@ -16,6 +16,8 @@ module Ticketing
 
     # Converts the tickets to one Grant per lock, in the order of #tokens, for Broker#adopt or Broker#release.
     # Until then, each lock stays held for the rest of its lease.
+    #
+    # Auto-renewal ends, and a lease is at most 250 s, so a detached lock cannot serve as a reservation.
     def detach
       detach_all
     end

@@ -49,7 +49,9 @@ public final class Ticket extends LockHandle {
     }
 
     /**
-     * Converts the ticket to plain data, for {@link TicketBroker#adopt}. The lock stays held, without auto-renewal.
+     * Converts the ticket to plain data, for {@link TicketBroker#adopt}. The lock stays held.
+     *
+     * <p>Auto-renewal ends, and a lease is at most 250 s, so a detached lock cannot serve as a reservation.
      *
      * @throws TicketException {@code NOT_HELD} if the ticket was already released or detached, or
      *     {@code INVALID_INPUT} in a {@linkplain TicketBroker#hold hold}

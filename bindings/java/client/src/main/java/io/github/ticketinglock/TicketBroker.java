@@ -296,6 +296,9 @@ public final class TicketBroker implements AutoCloseable {
     /**
      * Takes over a {@linkplain Ticket#detach detached} lock, and renews it for {@code lease} (1 to 250 s).
      *
+     * <p>Adoption is not exclusive: two adopters of one grant have the same token, so both pass the fencing guard.
+     * Hand a grant to only one process, and store a reservation in the database instead of a lock.
+     *
      * @throws TicketException {@code NOT_HELD} if its lease has expired
      */
     public Ticket adopt(Grant grant, Duration lease) {
