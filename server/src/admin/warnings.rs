@@ -6,8 +6,11 @@ use ticketing_cluster::Degradation;
 
 use crate::admin::certificates::Certificate;
 use crate::admin::limits::Limit;
-use crate::admin::members::{Health, Members, Problem};
+use crate::admin::members::{Health, Member, Members, Problem};
 use crate::credentials::usage::SessionsBySecret;
+
+const ALL_OTHERS_SLOW: &str = "Every other member is slow to respond, so the cause is probably the network or the \
+    host of this leader. Consider `ticketing-server transfer`.";
 
 /// Most urgent first. Screen readers announce every change, so the texts contain no numbers that
 /// change from second to second.
@@ -18,18 +21,7 @@ pub(crate) fn warnings(
     certificates: &[Certificate],
     sessions: SessionsBySecret,
 ) -> Vec<String> {
-    let members = members.iter().flat_map(|members| &members.members).filter_map(|member| {
-        let problem = match member.health {
-            Health::Leader | Health::Healthy | Health::Unknown => return None,
-            Health::Behind if member.problem == Some(Problem::Stalled) => {
-                "receives heartbeats, but no log entries"
-            }
-            Health::Behind => "is catching up",
-            Health::Slow => "is slow to respond",
-            Health::Unreachable => "is unreachable",
-        };
-        Some(format!("Member {} {problem}", member.slot))
-    });
+    let members = members.into_iter().flat_map(|members| member_warnings(&members.members));
     let certificates = certificates.iter().filter_map(|certificate| {
         let expiry = match certificate.days_left? {
             ..0 => "has expired".to_owned(),
@@ -53,9 +45,64 @@ pub(crate) fn warnings(
     degraded.chain(members).chain(certificates).chain(limits).chain(secrets).collect()
 }
 
+fn member_warnings(members: &[Member]) -> Vec<String> {
+    // The leader measures each member through its own host, so a fault there makes all of them look slow. A single
+    // slow member does not show which end is at fault.
+    let slow = members.iter().filter(|member| member.health == Health::Slow).count();
+    if slow > 1 && members.iter().all(|member| matches!(member.health, Health::Leader | Health::Slow)) {
+        return vec![ALL_OTHERS_SLOW.to_owned()];
+    }
+    let warning = |member: &Member| {
+        let problem = match member.health {
+            Health::Leader | Health::Healthy | Health::Unknown => return None,
+            Health::Behind if member.problem == Some(Problem::Stalled) => {
+                "receives heartbeats, but no log entries"
+            }
+            Health::Behind => "is catching up",
+            Health::Slow => "is slow to respond",
+            Health::Unreachable => "is unreachable",
+        };
+        Some(format!("Member {} {problem}", member.slot))
+    };
+    members.iter().filter_map(warning).collect()
+}
+
 #[cfg(test)]
 mod tests {
+    use ticketing_cluster::{MemberStatus, Status};
+
     use super::*;
+    use crate::admin::member_health::{HealthTracker, SLOW_MS, UNREACHABLE_MS};
+
+    /// The warnings of the leader `n0`, given the time since its last contact with each follower.
+    fn of_leader(silences_ms: &[u64]) -> Vec<String> {
+        let member = |node, heard_ms_ago| MemberStatus {
+            node,
+            slot: format!("n{node}"),
+            peer: String::new(),
+            client: String::new(),
+            heard_ms_ago,
+            matched: Some(0),
+            stalled: false,
+            release: None,
+        };
+        let followers = (1..).zip(silences_ms).map(|(node, &silence)| member(node, Some(silence)));
+        let voters = followers.chain([member(0, None)]).collect();
+        let status = Status { serving: true, leader: Some(member(0, None)), voters, ..Status::default() };
+        member_warnings(&Members::of(status, true, true, &HealthTracker::default(), &|_| None).members)
+    }
+
+    #[test]
+    fn the_leader_suspects_its_own_host_only_if_every_other_member_is_slow() {
+        let slow = |name| format!("Member {name} is slow to respond");
+        assert_eq!(of_leader(&[SLOW_MS; 2]), [ALL_OTHERS_SLOW]);
+        assert_eq!(of_leader(&[SLOW_MS; 4]), [ALL_OTHERS_SLOW]);
+        assert_eq!(of_leader(&[SLOW_MS]), [slow("n1")]);
+        assert_eq!(of_leader(&[SLOW_MS, 0]), [slow("n1")]);
+        assert_eq!(of_leader(&[SLOW_MS, SLOW_MS, SLOW_MS, 0]), ["n1", "n2", "n3"].map(slow));
+        assert_eq!(of_leader(&[SLOW_MS, UNREACHABLE_MS]), [slow("n1"), "Member n2 is unreachable".into()]);
+        assert!(of_leader(&[0, 0]).is_empty() && of_leader(&[]).is_empty());
+    }
 
     #[test]
     fn expiring_certificates_and_nearly_reached_limits_cause_warnings() {
