@@ -10,7 +10,7 @@ use tokio::net::TcpListener;
 use tokio::runtime::Builder;
 use tokio::sync::{mpsc, oneshot};
 
-use crate::client::listener::{self, bind};
+use crate::client::listener::{self, bind_low_latency};
 use crate::clock::Clock;
 use crate::config::ValidSettings;
 use crate::credentials::Credentials;
@@ -84,7 +84,7 @@ impl InProcess {
     /// # Errors
     /// If the system cannot provide a port or random bytes.
     pub fn serve() -> io::Result<(SocketAddr, impl Future<Output = ()> + Send)> {
-        let (clients, address) = bind("listen", ANY_PORT).map_err(io::Error::other)?;
+        let (clients, address) = bind_low_latency("listen", ANY_PORT).map_err(io::Error::other)?;
         Ok((address, serve(clients).map_err(io::Error::other)?))
     }
 

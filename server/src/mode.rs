@@ -6,7 +6,7 @@ use ticketing_cluster::{Cluster, StandaloneConfig};
 use ticketing_engine::Decider;
 use tracing::info;
 
-use crate::client::listener::bind;
+use crate::client::listener::bind_low_latency;
 use crate::clock::Clock;
 use crate::config::{ClusterSettings, ValidSettings};
 use crate::driver::commit::{Commit, Proposals};
@@ -51,7 +51,7 @@ impl Mode {
         config: &ValidSettings,
         engine: ticketing_engine::Config,
     ) -> Result<Self, StartError> {
-        let (listener, bound) = bind("peer-listen", membership.listen)?;
+        let (listener, bound) = bind_low_latency("peer-listen", membership.listen)?;
         info!(peer = %bound, "listening for peers");
         let start_mode = config.start_mode;
         let config = ticketing_cluster::Config {

@@ -23,7 +23,7 @@ use crate::admin::state::Admin;
 use crate::admin::symptoms::Symptoms;
 use crate::admin::{disk_space, history_parts, pages};
 use crate::client::key_exchange::KeyExchangePool;
-use crate::client::listener::{self, bind};
+use crate::client::listener::{self, bind, bind_low_latency};
 use crate::client::mailbox::Message;
 use crate::clock::Clock;
 use crate::config::command::dialable;
@@ -224,7 +224,7 @@ impl Instance {
             (None, None) => Mode::in_memory(engine),
         };
 
-        let (clients, client_addr) = bind("listen", config.listen)?;
+        let (clients, client_addr) = bind_low_latency("listen", config.listen)?;
         let admin = config.admin.map(|address| bind("admin", address)).transpose()?;
         let admin_addr = admin.as_ref().map(|(_, address)| *address);
 

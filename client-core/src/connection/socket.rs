@@ -13,6 +13,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use socket2::{Domain, SockRef, Socket, TcpKeepalive, Type};
+use ticketing_sockets::{optional, shorten_retransmission_timeout};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
@@ -69,6 +70,7 @@ impl TcpSocket {
     fn start_connect(address: SocketAddr) -> io::Result<Self> {
         let socket = above_standard(|| Socket::new(Domain::for_address(address), Type::STREAM, None))?;
         socket.set_nonblocking(true)?;
+        shorten_retransmission_timeout(&socket);
         #[cfg(windows)]
         if address.ip().is_loopback() {
             crate::system::windows::disable_syn_retransmission(&socket);
@@ -110,13 +112,6 @@ fn tune(socket: &TcpStream) -> io::Result<()> {
     #[cfg(any(target_os = "linux", target_os = "android"))]
     optional("TCP_USER_TIMEOUT", socket.set_tcp_user_timeout(Some(TCP_USER_TIMEOUT)));
     Ok(())
-}
-
-/// Some kernels reject an option, as WSL 1 does `TCP_USER_TIMEOUT`. The connection works without it.
-fn optional(option: &str, result: io::Result<()>) {
-    if let Err(error) = result {
-        tracing::debug!(option, %error, "cannot set an optional socket option");
-    }
 }
 
 impl AsyncRead for TcpSocket {

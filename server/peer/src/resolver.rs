@@ -12,11 +12,13 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::{Duration, Instant};
 use std::{fmt, io, thread};
 
-use tokio::net::TcpStream;
+use tokio::net::{TcpStream, lookup_host};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
+
+use crate::socket;
 
 /// How long a result is used without starting another lookup.
 const FRESH_FOR: Duration = Duration::from_millis(100);
@@ -225,7 +227,10 @@ impl Endpoint {
     /// # Errors
     /// No address is known, or none accepts the connection.
     pub async fn connect(&self) -> io::Result<TcpStream> {
-        let Some((host, port)) = &self.name else { return TcpStream::connect(&*self.address).await };
+        let Some((host, port)) = &self.name else {
+            let addresses = lookup_host(&*self.address).await?.collect::<Vec<_>>();
+            return connect_to_any(&addresses).await;
+        };
         host.refresh();
         loop {
             let mut addresses = host.state.borrow().addresses.clone();
@@ -252,7 +257,7 @@ async fn connect_to_any(addresses: &[SocketAddr]) -> io::Result<TcpStream> {
     let mut failure = io::ErrorKind::AddrNotAvailable.into();
     loop {
         if let Some(&address) = untried.next() {
-            attempts.spawn(TcpStream::connect(address));
+            attempts.spawn(socket::connect(address));
         }
         tokio::select! {
             biased;

@@ -1,14 +1,16 @@
 //! TCP socket options and wrappers.
 
 use std::io::{self, IoSlice};
+use std::net::SocketAddr;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use rustls::ConnectionCommon;
 use socket2::{SockRef, TcpKeepalive};
+use ticketing_sockets::{optional, shorten_retransmission_timeout};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::TcpStream;
+use tokio::net::{TcpSocket, TcpStream};
 
 use crate::handshake::messages::Binding;
 
@@ -16,6 +18,13 @@ use crate::handshake::messages::Binding;
 pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
+
+/// Connects with the options that must precede the handshake.
+pub(crate) async fn connect(address: SocketAddr) -> io::Result<TcpStream> {
+    let socket = if address.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
+    shorten_retransmission_timeout(&SockRef::from(&socket));
+    socket.connect(address).await
+}
 
 /// Disables Nagle's algorithm, and configures keepalives to detect a dead host in about 5 seconds.
 pub(crate) fn tune(tcp: &TcpStream) -> io::Result<()> {
@@ -29,13 +38,6 @@ pub(crate) fn tune(tcp: &TcpStream) -> io::Result<()> {
     #[cfg(any(target_os = "linux", target_os = "android"))]
     optional("TCP_USER_TIMEOUT", socket.set_tcp_user_timeout(Some(Duration::from_secs(5))));
     Ok(())
-}
-
-/// Some kernels reject an option, as WSL 1 does `TCP_USER_TIMEOUT`. The connection works without it.
-fn optional(option: &str, result: io::Result<()>) {
-    if let Err(error) = result {
-        tracing::debug!(option, %error, "cannot set an optional socket option");
-    }
 }
 
 /// Makes closing the socket send a reset, which discards unsent data.

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use socket2::{SockRef, TcpKeepalive};
 use ticketing_protocol::Reason;
 use ticketing_protocol::limits::{HANDSHAKE_TIMEOUT, REFUSAL_DELAY};
+use ticketing_sockets::optional;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout_at};
 use tokio_rustls::LazyConfigAcceptor;
@@ -117,13 +118,6 @@ fn tune(tcp: &TcpStream) -> std::io::Result<()> {
         optional("TCP_NOTSENT_LOWAT", socket.set_tcp_notsent_lowat(UNSENT_BYTES));
     }
     Ok(())
-}
-
-/// Some kernels reject an option, as WSL 1 does `TCP_USER_TIMEOUT`. The connection works without it.
-fn optional(option: &str, result: std::io::Result<()>) {
-    if let Err(error) = result {
-        debug!(option, %error, "cannot set an optional socket option");
-    }
 }
 
 /// The reason for rejecting a client, and whether the response is delayed.

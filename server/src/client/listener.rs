@@ -8,6 +8,7 @@ use std::time::Duration;
 use socket2::SockRef;
 use ticketing_protocol::Reason;
 use ticketing_protocol::frame::Response;
+use ticketing_sockets::shorten_retransmission_timeout;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
@@ -42,6 +43,14 @@ pub(crate) fn bind(
         Ok((listener, bound))
     };
     listen().map_err(|source| StartError::Listen { setting, address, source })
+}
+
+/// Like [`bind`], for the connections of clients or peers, on which a lost packet delays grants.
+pub(crate) fn bind_low_latency(
+    setting: &'static str,
+    address: SocketAddr,
+) -> Result<(TcpListener, SocketAddr), StartError> {
+    bind(setting, address).inspect(|(listener, _)| shorten_retransmission_timeout(&SockRef::from(listener)))
 }
 
 /// Linux grows the receive buffer of a busy socket to megabytes, and charges it to the cgroup. With a

@@ -68,6 +68,8 @@ pub(crate) fn run(
     // Production code catches some panics, but none may happen.
     panic::set_hook(Box::new(move |info| finish(Count::default(), vec![("Panic".into(), info.to_string())])));
     kernel::start(seed);
+    // The guarantees must also hold with the slow retransmissions of Linux before 6.15.
+    kernel::set_rto_min_supported(seed.is_multiple_of(3));
     kernel::set_tap(wire::tap);
     OBSERVER.get_or_init(|| server::replica::observe);
     DURABILITY_OBSERVER.get_or_init(|| server::durability::observe);

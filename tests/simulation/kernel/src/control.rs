@@ -41,6 +41,11 @@ pub fn set_latency(from: Host, to: Host, min: u64, max: u64) {
     with(|kernel| kernel.network.links.latencies.insert((from, to), (min, max.max(min))));
 }
 
+/// Sets whether the hosts support `TCP_RTO_MIN_US`, as Linux does since 6.15. By default, they do.
+pub fn set_rto_min_supported(is_supported: bool) {
+    with(|kernel| kernel.network.supports_rto_min = is_supported);
+}
+
 /// Sets the size of the send and receive buffers of new connections. The default is 256 KiB.
 pub fn set_buffer_bytes(n: usize) {
     with(|kernel| kernel.network.buffer_bytes = n.max(1));
@@ -64,7 +69,8 @@ pub fn set_bandwidth(from: Host, to: Host, bytes_per_second: Option<u64>) {
 }
 
 /// Loses this percentage of the packets in one direction. As on Linux, a lost packet is retransmitted after
-/// 200 ms (1 s in a handshake), and each further loss doubles the delay, so the effect outlasts the fault.
+/// 200 ms or the socket's `TCP_RTO_MIN_US` (1 s in a handshake), and each further loss doubles the delay, so the
+/// effect outlasts the fault.
 pub fn set_loss(from: Host, to: Host, percent: u32) {
     with(|kernel| match percent {
         0 => kernel.network.links.losses.remove(&(from, to)),

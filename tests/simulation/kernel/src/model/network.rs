@@ -25,6 +25,7 @@ pub(crate) struct Socket {
 pub(crate) struct Network {
     pub(crate) links: Links,
     pub(crate) buffer_bytes: usize,
+    pub(crate) supports_rto_min: bool,
     pub(crate) connections: BTreeMap<ConnId, Tcp>,
     pub(super) sockets: BTreeMap<ObjectId, Socket>,
     pub(super) listeners: BTreeMap<(Host, u16), ObjectId>,
@@ -41,6 +42,7 @@ impl Network {
         Self {
             links: Links::default(),
             buffer_bytes: 256 << 10,
+            supports_rto_min: true,
             connections: BTreeMap::new(),
             sockets: BTreeMap::new(),
             listeners: BTreeMap::new(),

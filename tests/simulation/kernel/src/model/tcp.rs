@@ -34,12 +34,22 @@ pub(crate) struct Options {
     pub(crate) max_probes: u64,
     pub(crate) user_timeout: Option<u64>,
     pub(crate) reset_on_close: bool,
+    /// The delay before the first retransmission.
+    pub(crate) min_backoff: u64,
 }
 
 impl Default for Options {
     fn default() -> Self {
         let (idle, interval) = (7200 * SECOND, 75 * SECOND);
-        Self { keepalive: false, idle, interval, max_probes: 9, user_timeout: None, reset_on_close: false }
+        Self {
+            keepalive: false,
+            idle,
+            interval,
+            max_probes: 9,
+            user_timeout: None,
+            reset_on_close: false,
+            min_backoff: MIN_BACKOFF,
+        }
     }
 }
 
@@ -217,7 +227,8 @@ impl Endpoint {
             // A reset is not retransmitted.
             return self.in_flight.clear();
         }
-        let min = if self.state == State::Connecting { MIN_CONNECT_BACKOFF } else { MIN_BACKOFF };
+        let min =
+            if self.state == State::Connecting { MIN_CONNECT_BACKOFF } else { self.options.min_backoff };
         self.backoff = (2 * self.backoff).clamp(min, MAX_BACKOFF);
         self.retransmit_at = now + self.backoff;
     }

@@ -12,6 +12,11 @@ use crate::model::scheduler::Wait;
 use crate::runtime::{block, with};
 use crate::types::{CONTROLLER, Io, MILLISECOND, NEVER, SECOND, SysResult};
 
+/// Not in the `libc` crate.
+const TCP_RTO_MIN_US: c_int = 45;
+
+const MICROSECOND: u64 = MILLISECOND / 1000;
+
 /// Repeats `call` for as long as it would block, unless the socket is nonblocking.
 fn retry<T>(fd: c_int, mut call: impl FnMut(&mut Kernel) -> SysResult<T>) -> SysResult<T> {
     loop {
@@ -56,12 +61,25 @@ fn set_option(kernel: &mut Kernel, fd: c_int, option: (c_int, c_int), words: &[u
         (IPPROTO_TCP, libc::TCP_KEEPINTVL) => options.interval = seconds,
         (IPPROTO_TCP, libc::TCP_KEEPCNT) => options.max_probes = number,
         (IPPROTO_TCP, libc::TCP_USER_TIMEOUT) => options.user_timeout = (number != 0).then_some(millis),
+        (IPPROTO_TCP, TCP_RTO_MIN_US) => options.min_backoff = number * MICROSECOND,
         // There is no TIME_WAIT or Nagle's algorithm, and the test sets the buffer sizes.
         (SOL_SOCKET, libc::SO_REUSEADDR | libc::SO_RCVBUF | libc::SO_SNDBUF)
         | (IPPROTO_TCP, libc::TCP_NODELAY | libc::TCP_NOTSENT_LOWAT) => {}
         _ => unsupported(format_args!("setsockopt{option:?}")),
     }
     Ok(())
+}
+
+fn get_option(kernel: &mut Kernel, fd: c_int, option: (c_int, c_int)) -> SysResult<c_int> {
+    Ok(match option {
+        (SOL_SOCKET, libc::SO_ERROR) => {
+            kernel.endpoint(fd, |end, _| end.error.take()).ok().flatten().unwrap_or(0)
+        }
+        (SOL_SOCKET, libc::SO_RCVBUF | libc::SO_SNDBUF) => kernel.network.buffer_bytes as c_int,
+        (IPPROTO_TCP, TCP_RTO_MIN_US) if !kernel.network.supports_rto_min => return Err(libc::ENOPROTOOPT),
+        (IPPROTO_TCP, TCP_RTO_MIN_US) => (kernel.options(fd)?.min_backoff / MICROSECOND) as c_int,
+        _ => unsupported(format_args!("getsockopt{option:?}")),
+    })
 }
 
 intercept!(
@@ -115,14 +133,7 @@ intercept!(
     }
 
     fn getsockopt(fd: c_int, level: c_int, name: c_int, result: *mut c_int, length: *mut socklen_t) -> c_int {
-        *result = with(|kernel| match (level, name) {
-            (SOL_SOCKET, libc::SO_ERROR) => {
-                kernel.endpoint(fd, |end, _| end.error.take()).ok().flatten().unwrap_or(0)
-            }
-            (SOL_SOCKET, libc::SO_RCVBUF | libc::SO_SNDBUF) => kernel.network.buffer_bytes as c_int,
-            _ => unsupported(format_args!("getsockopt({level}, {name})")),
-        });
-        0
+        status(with(|kernel| get_option(kernel, fd, (level, name))).map(|value| *result = value))
     }
 
     fn shutdown(fd: c_int, how: c_int) -> c_int {

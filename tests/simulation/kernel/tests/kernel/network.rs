@@ -67,6 +67,25 @@ fn a_lost_packet_is_retransmitted_with_backoff() {
 }
 
 #[test]
+fn a_shorter_minimum_brings_retransmissions_forward_if_the_kernel_supports_it() {
+    simulate(|| {
+        let (link, client, server) = connect();
+        // From 20 ms, the attempts around the end of the loss are at 5.1 and 10.2 s, instead of 6.2 and 12.6 s.
+        for (is_supported, remaining) in [(false, 5), (true, 3)] {
+            kernel::set_rto_min_supported(is_supported);
+            ticketing_sockets::shorten_retransmission_timeout(&SockRef::from(&client));
+            kernel::set_loss(link.client, link.server, 100);
+            (&client).write_all(b"lost").unwrap();
+            sleep(7);
+            kernel::set_loss(link.client, link.server, 0);
+            let start = kernel::now();
+            (&server).read_exact(&mut [0; 4]).unwrap();
+            assert_eq!((kernel::now() - start) / SECOND, remaining);
+        }
+    });
+}
+
+#[test]
 fn an_oversized_packet_blocks_its_connection_until_the_limit_is_lifted() {
     simulate(|| {
         let (link, mut client, mut server) = connect();
