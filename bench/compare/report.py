@@ -92,7 +92,8 @@ def markdown(rows: list[Row], rounds: int) -> str:
     table = rows[0].table
     titles = [title for column in table.columns for title in [column.title, *["Ratio"] * column.has_ratio]]
     lines = [["Class", "Lock", table.fencing_title, "Waiters", *titles], ["---"] * 3 + ["--:"] * (1 + len(titles))]
-    ours = {(row.group, row.waiters): row for row in rows if row.is_ours}
+    # If a group has several of our rows, the first is the baseline.
+    ours = {(row.group, row.waiters): row for row in reversed(rows) if row.is_ours}
     notes, previous_group = "", ""
     for row in rows:
         cells = ["" if row.group == previous_group else row.group, f"**{row.label}**" if row.is_ours else row.label, row.fencing, f"{row.waiters:,}"]

@@ -22,6 +22,7 @@ from pathlib import Path
 
 import batch_sale
 import clients
+import packet_loss
 import plot
 import report
 import sale
@@ -30,7 +31,7 @@ from results import Sample
 
 RESULTS = Path(__file__).resolve().parents[2] / "target/compare/results"
 
-Run = clients.Contender | batch_sale.Run | sale.Run
+Run = clients.Contender | batch_sale.Run | sale.Run | packet_loss.Run
 Rows = dict[Run, report.Row]
 
 
@@ -53,7 +54,9 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--secs", type=between(float, 0.1, 30), default=1.0, help="seconds per workload and round [default: %(default)s]")
     parser.add_argument("--rounds", type=between(int, 1, 1000), help="rounds [default: 5, or 1 with both --sale and --only]")
     parser.add_argument("--only", metavar="TEXT", action="append", help="instead of the published runs, select all whose name contains this; can be repeated")
-    parser.add_argument("--sale", action="store_true", help="benchmark the sales instead, which have fixed sizes")
+    benchmark = parser.add_mutually_exclusive_group()
+    benchmark.add_argument("--sale", action="store_true", help="benchmark the sales instead, which have fixed sizes")
+    benchmark.add_argument("--network", action="store_true", help="benchmark clusters on a network with delay and packet loss instead; requires root")
     parser.add_argument("--list", action="store_true", help="print the names of all runs, and exit")
     parser.add_argument("--results", metavar="FILE", type=Path, help="append each result to this file, and skip the runs that it already has [default: a new file]")
     parser.add_argument("--redraw", action="store_true", help="measure nothing, and report from --results; repeat the other options of the measurement")
@@ -103,6 +106,7 @@ def prepare(runs: list[Run], arguments: argparse.Namespace) -> Iterator[dict[Run
             **{run: partial(run.measure, addresses[run.system], sizes) for run in contenders if run.system in addresses},
             **{run: partial(batch_sale.measure, run, addresses[batch_sale.DATABASE], arguments.quick) for run in batches if addresses},
             **{run: partial(sale.measure, run, arguments.quick) for run in runs if isinstance(run, sale.Run)},
+            **{run: partial(run.measure, arguments.quick) for run in runs if isinstance(run, packet_loss.Run)},
         }
 
 
@@ -148,7 +152,7 @@ def show(rows: Rows, arguments: argparse.Namespace) -> None:
     versions = sorted({version for row in rows.values() for sample in row.samples.values() for version in sample.versions})
     if arguments.json:
         named = {str(run): to_json(run, row) for run, row in rows.items()}
-        print(json.dumps(named if arguments.sale else {"versions": versions, "rows": list(named.values())}))
+        print(json.dumps(named if arguments.sale or arguments.network else {"versions": versions, "rows": list(named.values())}))
     else:
         rounds = max(max(row.samples) for row in rows.values())
         print(*(report.markdown(table, rounds) for table in tables), sep="\n\n")
@@ -163,7 +167,7 @@ def main() -> int:
     for interruption in (signal.SIGINT, signal.SIGTERM):
         # Raise an exception, so that the servers are stopped.
         signal.signal(interruption, lambda number, _: sys.exit(128 + number))
-    runs: list[Run] = [*batch_sale.RUNS, *sale.RUNS] if arguments.sale else [*clients.CONTENDERS]
+    runs: list[Run] = [*batch_sale.RUNS, *sale.RUNS] if arguments.sale else [*packet_loss.RUNS] if arguments.network else [*clients.CONTENDERS]
     if arguments.list:
         print(*(f"{run}{' (published)' * run.is_published}" for run in runs), sep="\n")
         return 0

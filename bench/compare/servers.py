@@ -9,7 +9,7 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -33,6 +33,19 @@ class System:
     how_to_install: str
 
 
+class Host:
+    """This machine. `network.py` emulates others."""
+
+    ip = "127.0.0.1"
+
+    def entered(self) -> contextlib.AbstractContextManager[None]:
+        """Within this context, new sockets and processes belong to the host."""
+        return contextlib.nullcontext()
+
+
+LOOPBACK = (Host(),) * 3
+
+
 def ticketing(root: Path, *flags: str) -> tuple[databases.Server, int]:
     port = databases.free_port()
     directory = root / f"ticketing-{port}"
@@ -42,9 +55,9 @@ def ticketing(root: Path, *flags: str) -> tuple[databases.Server, int]:
     return databases.Server(directory, command, port, databases.sends_greeting, signal.SIGTERM, user=None), port
 
 
-def ticketing_cluster(root: Path, *flags: str) -> Iterator[Node]:
+def ticketing_cluster(root: Path, *flags: str, hosts: Sequence[Host] = LOOPBACK) -> Iterator[Node]:
     clients, peers, admins = node_ports(3, kinds=3)
-    members = ",".join(f"n{n}=127.0.0.1:{peers[n]}@127.0.0.1:{clients[n]}" for n in range(3))
+    members = ",".join(f"n{n}={host.ip}:{peers[n]}@{host.ip}:{clients[n]}" for n, host in enumerate(hosts))
     secret = root / f"peer-secret-{peers[0]}"
     secret.touch(0o600)
     secret.write_text(secrets.token_hex(32))
@@ -53,8 +66,8 @@ def ticketing_cluster(root: Path, *flags: str) -> Iterator[Node]:
         directory.mkdir()
         command = [databases.program("ticketing-server"), f"--cluster={members}", f"--slot=n{n}", f"--peer-secret-file={secret}"]
         command += [*flags, f"--admin=127.0.0.1:{admins[n]}", *(["--init", "--restart-grace=0"] if n == 0 else [])]
-        yield databases.Server(directory, command, port, lambda _: True, signal.SIGKILL, user=None), port
-    wait_until_healthy("Ticketing", admins, "/readyz")
+        yield start_node(hosts[n], directory, command, port)
+    wait_until_healthy("Ticketing", hosts, admins, "/readyz")
 
 
 def redlock(root: Path) -> Iterator[Node]:
@@ -85,18 +98,25 @@ def zookeeper(root: Path) -> tuple[databases.Server, int]:
     return databases.Server(directory, command, port, lambda port: databases.responds(port, b"ruok", b"imok"), signal.SIGTERM), port
 
 
-def etcd(root: Path, size: int) -> Iterator[Node]:
-    clients, peers = node_ports(size, kinds=2)
-    members = ",".join(f"n{n}=http://127.0.0.1:{port}" for n, port in enumerate(peers))
+def etcd(root: Path, hosts: Sequence[Host]) -> Iterator[Node]:
+    clients, peers = node_ports(len(hosts), kinds=2)
+    members = ",".join(f"n{n}=http://{hosts[n].ip}:{port}" for n, port in enumerate(peers))
     for n, port in enumerate(clients):
         directory = root / f"etcd-{port}"
         directory.mkdir()
-        client, peer = f"http://127.0.0.1:{port}", f"http://127.0.0.1:{peers[n]}"
+        client, peer = f"http://{hosts[n].ip}:{port}", f"http://{hosts[n].ip}:{peers[n]}"
         command = [databases.program("etcd"), f"--name=n{n}", "--data-dir=data", f"--initial-cluster={members}"]
-        command += [f"--listen-client-urls={client}", f"--advertise-client-urls={client}"]
+        # The health check uses the host's own loopback address.
+        urls = ",".join({client, f"http://127.0.0.1:{port}"})
+        command += [f"--listen-client-urls={urls}", f"--advertise-client-urls={client}"]
         command += [f"--listen-peer-urls={peer}", f"--initial-advertise-peer-urls={peer}"]
-        yield databases.Server(directory, command, port, lambda _: True, signal.SIGKILL, user=None), port
-    wait_until_healthy("etcd", clients, "/health")
+        yield start_node(hosts[n], directory, command, port)
+    wait_until_healthy("etcd", hosts, clients, "/health")
+
+
+def start_node(host: Host, directory: Path, command: list[str], port: int) -> Node:
+    with host.entered():
+        return databases.Server(directory, command, port, lambda _: True, signal.SIGKILL, user=None), port
 
 
 def node_ports(size: int, kinds: int) -> list[list[int]]:
@@ -104,14 +124,15 @@ def node_ports(size: int, kinds: int) -> list[list[int]]:
     return [[databases.free_port() for _ in range(size)] for _ in range(kinds)]
 
 
-def wait_until_healthy(name: str, ports: list[int], path: str) -> None:
+def wait_until_healthy(name: str, hosts: Sequence[Host], ports: list[int], path: str) -> None:
     """A node is healthy only with a quorum, so this runs after all have started."""
     deadline = time.monotonic() + databases.TIMEOUT
-    for port in ports:
-        while not databases.responds(port, f"GET {path} HTTP/1.1\r\nHost: 127.0.0.1:{port}\r\n\r\n".encode(), b"HTTP/1.1 200"):
-            if time.monotonic() > deadline:
-                raise SystemExit(f"{name} did not start: {path} on port {port} is not healthy")
-            time.sleep(0.05)
+    for host, port in zip(hosts, ports, strict=True):
+        with host.entered():
+            while not databases.responds(port, f"GET {path} HTTP/1.1\r\nHost: 127.0.0.1:{port}\r\n\r\n".encode(), b"HTTP/1.1 200"):
+                if time.monotonic() > deadline:
+                    raise SystemExit(f"{name} did not start: {path} on port {port} is not healthy")
+                time.sleep(0.05)
 
 
 def has(*names: str) -> bool:
@@ -138,8 +159,8 @@ SYSTEMS = {
     "PostgreSQL": System(ONE_IN_MEMORY, lambda root: [databases.postgresql(root)], lambda: has("initdb"), "Debian: apt install postgresql"),
     "PostgreSQL on disk": System("The database's own lock", lambda root: [durable_postgresql(root)], lambda: has("initdb"), "Debian: apt install postgresql"),
     "ZooKeeper": System(ONE_ON_DISK, lambda root: [zookeeper(root)], lambda: has("java") and ZOOKEEPER.exists(), "Debian: apt install zookeeper"),
-    "etcd": System(ONE_ON_DISK, lambda root: etcd(root, 1), *ETCD),
-    "etcd cluster": System(THREE_ON_DISK, lambda root: etcd(root, 3), *ETCD),
+    "etcd": System(ONE_ON_DISK, lambda root: etcd(root, LOOPBACK[:1]), *ETCD),
+    "etcd cluster": System(THREE_ON_DISK, lambda root: etcd(root, LOOPBACK), *ETCD),
 }
 
 

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"log"
 	"strings"
 
 	etcd "go.etcd.io/etcd/client/v3"
@@ -11,18 +12,9 @@ import (
 // connectEtcd uses etcd's own mutex. Like Ticketing's client, it sends requests directly to the leader.
 func connectEtcd(addresses string, tasks int) client {
 	ctx := context.Background()
-	cluster, err := etcd.New(etcd.Config{Endpoints: strings.Split(addresses, ",")})
-	check(err)
-	var version string
-	for _, endpoint := range cluster.Endpoints() {
-		status, err := cluster.Status(ctx, endpoint)
-		check(err)
-		version = status.Version
-		if status.Leader == status.Header.MemberId {
-			cluster.SetEndpoints(endpoint)
-			break
-		}
-	}
+	cluster := dialEtcd(addresses)
+	leader, version := etcdLeader(cluster)
+	cluster.SetEndpoints(leader)
 	// Mutexes of one session do not exclude each other, so each task needs its own.
 	sessions := make(chan *concurrency.Session, tasks)
 	for range tasks {
@@ -38,4 +30,22 @@ func connectEtcd(addresses string, tasks int) client {
 		check(mutex.Unlock(ctx))
 		sessions <- session
 	}}
+}
+
+func dialEtcd(addresses string) *etcd.Client {
+	cluster, err := etcd.New(etcd.Config{Endpoints: strings.Split(addresses, ",")})
+	check(err)
+	return cluster
+}
+
+func etcdLeader(cluster *etcd.Client) (address, version string) {
+	for _, endpoint := range cluster.Endpoints() {
+		status, err := cluster.Status(context.Background(), endpoint)
+		check(err)
+		if status.Leader == status.Header.MemberId {
+			return endpoint, status.Version
+		}
+	}
+	log.Fatal("etcd has no leader")
+	return "", ""
 }

@@ -80,8 +80,13 @@ func measure(c client, tasks, keyCount int, secs float64) map[string]any {
 func main() {
 	tasks, keys := flag.Int("tasks", 64, "concurrent tasks"), flag.Int("keys", 4, "locks in the contended workload")
 	secs := flag.Float64("secs", 1, "seconds per workload")
+	trace := flag.String("trace", "", "run the workload of packet_loss.go instead, and write its events to this file")
 	if len(os.Args) < 3 || clients[os.Args[1]] == nil || flag.CommandLine.Parse(os.Args[3:]) != nil || *keys < 1 || *tasks < 1 {
-		log.Fatal("usage: compare-worker CLIENT ADDRESS [--tasks N] [--keys N] [--secs S]")
+		log.Fatal("usage: compare-worker CLIENT ADDRESS [--tasks N] [--keys N] [--secs S] [--trace FILE]")
+	}
+	if *trace != "" {
+		holdThroughLoss(os.Args[1], os.Args[2], *trace)
+		return
 	}
 	c := clients[os.Args[1]](os.Args[2], *tasks)
 	// The first lock may have to connect.
