@@ -40,6 +40,14 @@ def error(app: Deployment) -> Iterator[None]:
 
 
 @contextlib.contextmanager
+def stop_request(app: Deployment) -> Iterator[None]:
+    (app.directory / "stop").touch()
+    app.wait(lambda: app.values("aborted", "job") >= RUNNING, "the work to return")
+    (app.directory / "stop").unlink()
+    yield
+
+
+@contextlib.contextmanager
 def sigterm(app: Deployment) -> Iterator[None]:
     app.first_worker.terminate()
     app.wait(lambda: app.first_worker.poll() is not None, "the worker's exit")
@@ -99,7 +107,10 @@ def check_work(app: Deployment, *dates: str) -> None:
 
 @pytest.mark.parametrize(
     ("app", "fault"),
-    [*itertools.product(DRIVERS, [sigkill, error, sigterm, leader_crash, outage]), ("celery", sigkill_of_job_processes)],
+    [
+        *itertools.product(DRIVERS, [sigkill, error, stop_request, sigterm, leader_crash, outage]),
+        ("celery", sigkill_of_job_processes),
+    ],
     indirect=["app"],
 )
 def test_all_work_finishes(app: Deployment, fault: Fault) -> None:

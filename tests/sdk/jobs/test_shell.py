@@ -45,8 +45,8 @@ def start(server: Server, tmp_path: Path) -> Iterator[Start]:
     env = environment(server.address) | {"PATH": f"{tmp_path}:{BIN}:{os.environ['PATH']}"}
 
     def start(date: str, command: str, **variables: str) -> Process:
-        # A shell that started the tests in the background has disabled SIGINT.
-        shell = "env", "--default-signal=INT", "sh", "-c"
+        # These signals are ignored if the tests were started in the background, or with nohup.
+        shell = "env", "--default-signal=HUP,INT,QUIT", "sh", "-c"
         process = Process(*shell, script, "once-a-day", "invoices", date, *shell, command, env=env | variables, cwd=tmp_path)
         stack.callback(process.stop)
         return process
@@ -55,12 +55,12 @@ def start(server: Server, tmp_path: Path) -> Iterator[Start]:
         yield start
 
 
-@pytest.mark.parametrize("end", ["error", "SIGINT", "SIGTERM", "SIGKILL"])
+@pytest.mark.parametrize("end", ["error", "SIGHUP", "SIGINT", "SIGQUIT", "SIGTERM", "SIGKILL"])
 @pytest.mark.parametrize("shell", ["sh", "bash"])
 def test_each_date_finishes_once(start: Start, server: Server, tmp_path: Path, shell: str, end: str) -> None:
     (tmp_path / "sh").symlink_to(f"/bin/{shell}")
     # A command that exits with 0 when it is stopped has not finished either.
-    first = start("monday", "trap 'exit 0' INT TERM; echo started; until [ -e fail ]; do sleep 0.1; done; exit 1")
+    first = start("monday", "trap 'exit 0' HUP INT QUIT TERM; echo started; until [ -e fail ]; do sleep 0.1; done; exit 1")
     first.find("started")
     others = [start(date, f"echo {date} >>finished") for date in ("monday", "tuesday") * 2]
     eventually(lambda: server.waiting() == len(others))

@@ -13,9 +13,11 @@ async function run(ticket, item) {
   do {
     record('working', fields);
     await sleep(200);
-    if (ticket.signal.aborted || existsSync('fail')) {
+    if (existsSync('stop')) ticket.stepDown();
+    if (ticket.signal.aborted) return record('aborted', fields);
+    if (existsSync('fail')) {
       record('aborted', fields);
-      throw new Error('the work was aborted');
+      throw new Error('the work failed');
     }
   } while (existsSync('block'));
   record('finished', fields);

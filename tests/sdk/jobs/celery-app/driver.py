@@ -8,7 +8,7 @@ from unittest import mock
 import tasks
 import ticketing
 from celery import beat, signals
-from work import record
+from work import record, stop_events
 
 
 def work() -> None:
@@ -16,6 +16,12 @@ def work() -> None:
         if state in ("SUCCESS", "RETRY"):
             record("completed" if state == "SUCCESS" else "retried", id=task_id)
 
+    def stoppable_hold(broker: ticketing.TicketBroker, key: str, **options: Any) -> Any:
+        options["stop"] = stop_events[key] = ticketing.StopEvent()
+        return hold(broker, key, **options)
+
+    hold = ticketing.TicketBroker.hold
+    mock.patch.object(ticketing.TicketBroker, "hold", stoppable_hold).start()
     signals.task_postrun.connect(report, weak=False)
     signals.worker_ready.connect(lambda **_: record("ready"), weak=False)
     if "--recover" in sys.argv:

@@ -6,7 +6,10 @@ import time
 import uuid
 from pathlib import Path
 
-from ticketing import Ticket
+from ticketing import StopEvent, Ticket
+
+#: The event that stops this process's latest `hold` of each key.
+stop_events: dict[str, StopEvent] = {}
 
 
 def record(event: str, **fields: object) -> None:
@@ -19,9 +22,13 @@ def run(ticket: Ticket, item: str) -> None:
     while True:
         record("working", **fields)
         time.sleep(0.2)
-        if ticket.should_stop() or Path("fail").exists():
+        if Path("stop").exists():
+            stop_events[ticket.key].set()
+        if ticket.should_stop():
+            return record("aborted", **fields)
+        if Path("fail").exists():
             record("aborted", **fields)
-            raise RuntimeError("the work was aborted")
+            raise RuntimeError("the work failed")
         if not Path("block").exists():
             return record("finished", **fields)
 
