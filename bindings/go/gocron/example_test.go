@@ -1,6 +1,7 @@
 package ticketinggocron_test
 
 import (
+	"cmp"
 	"context"
 	"testing"
 	"time"
@@ -21,7 +22,10 @@ func schedule(broker *ticketing.Broker, report func(context.Context) error) (goc
 	locker.HoldUntilNextRun(scheduler)
 	_, err = scheduler.NewJob(
 		gocron.CronJob("0 * * * *", false),
-		gocron.NewTask(func() error { return report(locker.Ticket("report").Context()) }),
+		gocron.NewTask(func() error {
+			ctx := locker.Ticket("report").Context()
+			return cmp.Or(report(ctx), ctx.Err())
+		}),
 		gocron.WithName("report"),
 	)
 	return scheduler, err
@@ -40,7 +44,8 @@ func scheduleOnLeader(ctx context.Context, broker *ticketing.Broker, host string
 		if err != nil {
 			return err
 		}
-		return report(ticket.Context()) // cancelled by a stop or a loss
+		ctx := ticket.Context() // cancelled by a stop or a loss
+		return cmp.Or(report(ctx), ctx.Err())
 	}))
 	if err != nil {
 		return err
