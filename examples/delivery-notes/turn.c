@@ -74,6 +74,8 @@ void turn_guard(PGconn *db)
     params[1] = domain;
     params[2] = token;
 
+    /* A transaction of a paused process would block the next holder's guard, so PostgreSQL ends it after 5 s. */
+    PQclear(PQexec(db, "SET idle_in_transaction_session_timeout = '5s'"));
     passed = PQexecParams(db, FENCE, 3, NULL, params, NULL, NULL, 0);
     if (PQresultStatus(passed) != PGRES_TUPLES_OK) {
         fprintf(stderr, "Fence check failed: %s", PQerrorMessage(db));

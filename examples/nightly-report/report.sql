@@ -1,5 +1,8 @@
 \set ON_ERROR_STOP on
 
+-- A transaction of a paused process would block the next holder's fence check, so PostgreSQL ends it after 5 s.
+SET idle_in_transaction_session_timeout = '5s';
+
 -- Report on yesterday according to the database's clock, because the hosts' clocks may differ.
 SELECT current_date - 1 AS day \gset
 

@@ -16,6 +16,8 @@ from ticketing import fencing
 LEASE = 20
 #: Timeout for relaying one message. A leader whose database or mail service hangs resigns.
 TIMEOUT = 30
+#: A transaction of a paused process would block the next leader's guard, so PostgreSQL ends it after 5 s.
+DATABASE_OPTIONS = "-c idle_in_transaction_session_timeout=5s"
 
 
 async def main() -> None:
@@ -32,7 +34,7 @@ async def main() -> None:
 
 async def lead(leadership: ticketing.Leadership) -> None:
     """Sends pending messages. If this raises, the elector logs the error, resigns and campaigns again."""
-    async with await psycopg.AsyncConnection.connect(autocommit=True) as connection:
+    async with await psycopg.AsyncConnection.connect(autocommit=True, options=DATABASE_OPTIONS) as connection:
         while not leadership.should_stop():
             step = asyncio.create_task(asyncio.wait_for(relay_next(connection, leadership), TIMEOUT))
             try:

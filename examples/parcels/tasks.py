@@ -16,6 +16,9 @@ app.conf.task_acks_on_failure_or_timeout = False  # Also redeliver it if a hard 
 # Each forked worker reconnects on first use.
 broker = ticketing.from_env()
 
+#: A transaction of a paused process would block the next holder's guard, so PostgreSQL ends it after 5 s.
+DATABASE_OPTIONS = "-c idle_in_transaction_session_timeout=5s"
+
 
 class LockUnavailable(Exception):
     """The lock was not granted or was lost, and a later attempt may succeed."""
@@ -35,13 +38,13 @@ def buy_label(order: int) -> None:
 
 def buy_once(order: int) -> None:
     with broker.hold(f"order:{order}", wait=60, lease=30) as ticket:
-        with psycopg.connect() as connection:
+        with psycopg.connect(options=DATABASE_OPTIONS) as connection:
             # The read is fenced too, so that an earlier holder cannot store a label after it.
             fencing.guard(connection, ticket)
             if connection.execute("SELECT FROM labels WHERE order_id = %s", (order,)).fetchone() is not None:
                 return
         label = pay_carrier(order)
-        with psycopg.connect() as connection:  # one transaction
+        with psycopg.connect(options=DATABASE_OPTIONS) as connection:  # one transaction
             fencing.guard(connection, ticket)
             connection.execute("INSERT INTO labels VALUES (%s, %s)", (order, label))
 

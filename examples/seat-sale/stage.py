@@ -39,6 +39,9 @@ async def database(kind: str, directory: Path, seats: int) -> AsyncIterator[Engi
         if not (ports := await server.stdout.readline()):
             raise Failed("PostgreSQL did not start")
         engine = create_engine(f"postgresql+psycopg://test@127.0.0.1:{json.loads(ports)['postgresql']}/postgres")
+        with engine.begin() as connection:
+            # A transaction of a paused shop would block the next holder's guard, so PostgreSQL ends it after 5 s.
+            connection.execute(text("ALTER DATABASE postgres SET idle_in_transaction_session_timeout = '5s'"))
         _populate(engine, seats)
         yield engine
         engine.dispose()

@@ -13,7 +13,8 @@ const { DATABASE_URL, HOST = '127.0.0.1', PORT = '8080' } = process.env;
 if (!DATABASE_URL) throw new Error('DATABASE_URL is not set');
 
 const broker = fromEnv();
-const pool = new pg.Pool({ connectionString: DATABASE_URL, max: 10 });
+// A transaction of a paused process would block the next holder's guard, so PostgreSQL ends it after 5 s.
+const pool = new pg.Pool({ connectionString: DATABASE_URL, max: 10, idle_in_transaction_session_timeout: 5000 });
 // Without these listeners, a lost database connection crashes the process.
 pool.on('error', (error) => console.error(error.message));
 pool.on('connect', (client) => client.on('error', () => {}));

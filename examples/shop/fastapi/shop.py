@@ -17,7 +17,9 @@ from ticketing.fencing import StaleToken
 from ticketing.fencing.sqlalchemy import guard_async
 
 url = make_url(os.environ["DATABASE_URL"]).set(drivername="postgresql+psycopg")
-engine = create_async_engine(url, pool_size=10, max_overflow=0, pool_pre_ping=True)
+# A transaction of a paused process would block the next holder's guard, so PostgreSQL ends it after 5 s.
+options = "-c idle_in_transaction_session_timeout=5s"
+engine = create_async_engine(url, pool_size=10, max_overflow=0, pool_pre_ping=True, connect_args={"options": options})
 Session = async_sessionmaker(engine)
 
 

@@ -16,7 +16,8 @@ import (
 	"syscall"
 	"time"
 
-	_ "github.com/jackc/pgx/v5/stdlib"
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/stdlib"
 	ticketing "github.com/ticketing-lock/ticketing/bindings/go"
 	"github.com/ticketing-lock/ticketing/bindings/go/fencing"
 )
@@ -63,7 +64,10 @@ func main() {
 	if os.Getenv("DATABASE_URL") == "" {
 		log.Fatal("DATABASE_URL is not set")
 	}
-	db := must(sql.Open("pgx", os.Getenv("DATABASE_URL")))
+	config := must(pgx.ParseConfig(os.Getenv("DATABASE_URL")))
+	// A transaction of a paused process would block the next holder's guard, so PostgreSQL ends it after 5 s.
+	config.RuntimeParams["idle_in_transaction_session_timeout"] = "5s"
+	db := stdlib.OpenDB(*config)
 	db.SetMaxOpenConns(10)
 	must(db.Exec(tables))
 	broker := must(ticketing.FromEnv())

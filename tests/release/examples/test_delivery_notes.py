@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 from conftest import ROOT, Example, Jam, Machine
+from idle_timeout import REQUIRE_IDLE_TIMEOUT
 from support import BIN, Server, eventually
 
 EXAMPLE = ("delivery-notes", "postgresql")
@@ -40,6 +41,7 @@ def stored(example: Example) -> list[str]:
 
 
 def test_numbers_are_unique(example: Example, installed: Path) -> None:
+    example.database.run(REQUIRE_IDLE_TIMEOUT)
     program = make(example.directory, installed)
     notes = [example.start(program, f"customer {number}") for number in range(8)]
     assert sorted(map(printed, notes)) == list(range(1, 9))

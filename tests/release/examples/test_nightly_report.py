@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import psycopg
 from conftest import BLOCKED, Example, Machine
+from idle_timeout import REQUIRE_IDLE_TIMEOUT
 from support import eventually
 
 EXAMPLE = ("nightly-report", "postgresql")
@@ -24,6 +25,7 @@ def report(example: Example) -> tuple[int, str]:
 
 
 def test_one_machine_reports_once_a_night(example: Example) -> None:
+    example.database.run(REQUIRE_IDLE_TIMEOUT)
     results = sorted(machine.wait_exit() for machine in [cron(example) for _ in range(4)])
     assert results == [QUIET, QUIET, QUIET, report(example)]
     # A host with a late clock, or the next cron run.

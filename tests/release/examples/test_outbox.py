@@ -8,6 +8,7 @@ import psycopg
 import pytest
 import ticketing
 from conftest import BLOCKED, Example, Jam, Machine
+from idle_timeout import REQUIRE_IDLE_TIMEOUT
 from support import Server, eventually
 
 EXAMPLE = ("outbox", "postgresql")
@@ -71,6 +72,7 @@ def test_deposed_sender_is_fenced_off(example: Example) -> None:
 
 
 def test_stopped_leader_finishes_its_message(example: Example) -> None:
+    example.database.run(REQUIRE_IDLE_TIMEOUT)
     with psycopg.connect(example.database.url) as hold:
         hold.execute("SELECT FROM outbox WHERE id = 1 FOR UPDATE")
         relay = example.start("python", "relay.py")

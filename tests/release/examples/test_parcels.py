@@ -10,6 +10,7 @@ import ticketing
 from celery import Celery
 from conftest import BLOCKED, Example, Machine
 from fences import port
+from idle_timeout import REQUIRE_IDLE_TIMEOUT
 from support import Server, eventually
 from ticketing import fencing
 
@@ -46,6 +47,7 @@ def labels(example: Example) -> int:
 
 
 def test_each_order_is_paid_once(example: Example, queue: Queue) -> None:
+    example.database.run(REQUIRE_IDLE_TIMEOUT)
     workers = [queue.worker(), queue.worker()]
     for order in (1, 1, 2, 2, 2, 3):
         queue.deliver(order)

@@ -148,10 +148,13 @@ def paused_holder(shop: Deployment) -> list[int]:
         paused.sleep()
         second = healthy.buy()
         shop.wait_blocked(2)  # The lease has expired, and the next holder is in its guard.
-    paused.wake()
+    # Only the shop's idle timeout can end the paused transaction, and so let the next holder pass its guard.
     assert statuses(second) == {201: 1}
-    (status,) = statuses(first)
-    return {201: [2], 503: [1, 2]}[status]
+    paused.wake()
+    assert statuses(first) in ({500: 1}, {503: 1})
+    # The pool has replaced the connection that PostgreSQL closed.
+    assert statuses(paused.buy()) == {201: 1}
+    return [2]
 
 
 def leader_crash(shop: Deployment) -> list[int]:
