@@ -284,14 +284,17 @@ export class TicketBroker {
      * Takes over a lock that was detached by any client, in any language. The server confirms the grant and renews its
      * lease (default 60 s). Rejects with `TicketNotHeld` if the lease has expired, `TicketInvalidInput` if the grant is
      * malformed, `TicketWrongDomain` if it is from another fencing domain, and otherwise like `Ticket.renew`.
+     *
+     * Adoption is not exclusive: two adopters of one grant have the same token, so both pass the fencing guard. Hand a
+     * grant to only one process, and store a reservation in the database instead of a lock.
      */
     adopt(grant: GrantLike, lease?: AdoptOptions | undefined): Promise<Ticket>;
     /**
-     * Takes over multiple locks, all or nothing.
+     * Takes over multiple locks, all or nothing. Two adopters of the same grants both pass the fencing guard.
      */
     adopt(grants: readonly GrantLike[], lease?: AdoptOptions | undefined): Promise<Tickets>;
     /**
-     * Takes over the grant, or the array of grants, in JSON text.
+     * Takes over the grant, or the array of grants, in JSON text. Two adopters of one grant both pass the fencing guard.
      */
     adopt(json: string, lease?: AdoptOptions | undefined): Promise<Ticket | Tickets>;
     /**
@@ -448,6 +451,8 @@ export class Ticket {
     /**
      * Converts the ticket to plain data, to hand the lock to another process. The lock stays held until it is adopted,
      * it is released by token, or its lease expires.
+     *
+     * Auto-renewal ends, and a lease is at most 250 s, so a detached lock cannot serve as a reservation.
      */
     detach(): Grant;
     /** Returns plain data for `JSON.stringify`, with 64-bit integers as strings. */
@@ -718,6 +723,8 @@ export class Tickets {
     /**
      * Converts the tickets to plain data, one `Grant` per lock, in the order of `tokens`. Each lock stays held until it is
      * adopted, it is released by token, or its lease expires.
+     *
+     * Auto-renewal ends, and a lease is at most 250 s, so a detached lock cannot serve as a reservation.
      */
     detach(): Grant[];
     /**
