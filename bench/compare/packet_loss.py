@@ -27,7 +27,7 @@ SYSTEMS = {
     "Ticketing": ("ticketing", None),
     "Ticketing, 196 ms timeout": ("ticketing", 196),
     "etcd": ("etcd", None),
-    "etcd, 20 ms timeout": ("etcd", 20),
+    "etcd, 40 ms timeout": ("etcd", 40),
 }
 
 #: The duration of a run at each percentage of loss. Only the long runs can show that a lease survives.

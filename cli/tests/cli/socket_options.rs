@@ -102,7 +102,7 @@ fn clients_and_peers_connect_without_optional_socket_options() {
 
 #[test]
 fn clients_and_peers_shorten_only_the_default_retransmission_timeout() {
-    for (initial, expected) in [("200000", "20000"), ("100000", "100000"), ("8000", "8000"), ("0", "0")] {
+    for (initial, expected) in [("200000", "40000"), ("100000", "100000"), ("8000", "8000"), ("0", "0")] {
         let dir = tempfile::tempdir().unwrap();
         let log = dir.path().join("log");
         let variables = [("RTO_MIN", initial), ("RTO_LOG", log.to_str().unwrap())];

@@ -14,7 +14,7 @@ pub fn optional(option: &str, result: io::Result<()>) {
     }
 }
 
-/// Lowers the minimum retransmission timeout from 200 ms to 20 ms, on Linux 6.15 and newer. Any other minimum is an
+/// Lowers the minimum retransmission timeout from 200 ms to 40 ms, on Linux 6.15 and newer. Any other minimum is an
 /// operator's choice, and stays.
 ///
 /// A lost request or response is usually the last packet in flight, so only the timer can recover it, and every waiter
@@ -36,8 +36,9 @@ fn replace_default_rto_min(socket: &Socket) -> io::Result<()> {
 
     const TCP_RTO_MIN_US: c_int = 45;
     const DEFAULT_MICROS: c_int = 200_000;
-    /// The kernel requires two timer ticks, so this is the lowest value that it accepts at `HZ=100`.
-    const MICROS: c_int = 20_000;
+    /// A Linux peer with the default settings delays its acknowledgements by this long. A lower value recovers sooner,
+    /// but then retransmits packets that were not lost.
+    const MICROS: c_int = 40_000;
     #[allow(clippy::cast_possible_truncation, reason = "the size of an int")]
     const LENGTH: socklen_t = size_of::<c_int>() as socklen_t;
 

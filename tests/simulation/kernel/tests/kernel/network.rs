@@ -70,7 +70,7 @@ fn a_lost_packet_is_retransmitted_with_backoff() {
 fn a_shorter_minimum_brings_retransmissions_forward_if_the_kernel_supports_it() {
     simulate(|| {
         let (link, client, server) = connect();
-        // From 20 ms, the attempts around the end of the loss are at 5.1 and 10.2 s, instead of 6.2 and 12.6 s.
+        // From 40 ms, the attempts around the end of the loss are at 5.1 and 10.2 s, instead of 6.2 and 12.6 s.
         for (is_supported, remaining) in [(false, 5), (true, 3)] {
             kernel::set_rto_min_supported(is_supported);
             ticketing_sockets::shorten_retransmission_timeout(&SockRef::from(&client));
