@@ -9,8 +9,9 @@ use crate::admin::limits::Limit;
 use crate::admin::members::{Health, Member, Members, Problem};
 use crate::credentials::usage::SessionsBySecret;
 
-const ALL_OTHERS_SLOW: &str = "Every other member is slow to respond, so the cause is probably the network or the \
-    host of this leader. Consider `ticketing-server transfer`.";
+/// Deployed copies of the production example's `check.sh` tolerate only a warning that ends like this one.
+const ALL_OTHERS_SLOW: &str = "The leader's own host or network is probably at fault, so consider \
+    `ticketing-server transfer`: every other member is slow to respond";
 
 /// Most urgent first. Screen readers announce every change, so the texts contain no numbers that
 /// change from second to second.
@@ -95,6 +96,7 @@ mod tests {
     #[test]
     fn the_leader_suspects_its_own_host_only_if_every_other_member_is_slow() {
         let slow = |name| format!("Member {name} is slow to respond");
+        assert!(ALL_OTHERS_SLOW.ends_with(" is slow to respond"));
         assert_eq!(of_leader(&[SLOW_MS; 2]), [ALL_OTHERS_SLOW]);
         assert_eq!(of_leader(&[SLOW_MS; 4]), [ALL_OTHERS_SLOW]);
         assert_eq!(of_leader(&[SLOW_MS]), [slow("n1")]);
