@@ -26,8 +26,9 @@ const REJECTION_WINDOW: Duration = Duration::from_secs(300);
 #[derive(Debug)]
 pub(crate) struct CertificateNames {
     own: Vec<String>,
-    /// The names of the last certificate without a warning.
+    /// The names that clients may rely on: those of the last certificate that was replaced without a pending warning.
     expected: Vec<String>,
+    /// The expected names that this certificate does not cover.
     missing: Vec<String>,
     is_accepted: AtomicBool,
     rejected_at: Mutex<Option<Instant>>,
@@ -36,10 +37,12 @@ pub(crate) struct CertificateNames {
 impl CertificateNames {
     pub(super) fn new(chain: &[CertificateDer<'_>], previous: Option<&Self>) -> Self {
         let own = names(chain).unwrap_or_default();
-        // A reload of another file, or a renewal, changes nothing.
+        // Every reload calls this, even if it only renews the certificate or changes another file. If the names are
+        // the same, the previous state carries over, so that such a reload neither raises nor clears the warning.
         let same = previous.filter(|it| it.own == own);
         let is_accepted = same.is_some_and(|it| it.is_accepted.load(Ordering::Relaxed)).into();
         let rejected_at = same.and_then(|it| *it.rejected_at()).into();
+        // A suspect certificate does not become the reference. Otherwise a second wrong one would clear the warning.
         let expected = previous
             .map_or(&own, |it| if same.is_some() || it.is_suspect() { &it.expected } else { &it.own })
             .clone();

@@ -50,7 +50,7 @@ final class LockedCall implements GuardListener {
     private boolean isProvisional;
     private boolean hasStarted;
 
-    /** False if the call can have left work running. */
+    /** Set when the method's work is known to have completed. Otherwise the unlock requests a stop of that work. */
     private boolean hasSucceeded;
 
     private boolean hasCommitted;
@@ -100,7 +100,9 @@ final class LockedCall implements GuardListener {
         if (inTransaction) {
             TransactionalUnlock.defer(ticket(), LockedCall::recordCommit, this::unlockAfterTransaction);
         } else if (!isReentry && method.queues() && mayNeedConnection()) {
-            // A single attempt could find its own yielded grant, and a firing could run on another instance too.
+            // The grant stays provisional until the call has a connection; see ConnectionWaiters. Only a call that
+            // queues may yield its grant. A single attempt could find the key still held by that grant, and a
+            // scheduled job could meanwhile run on another instance too.
             isProvisional = true;
             waiters.offer(ticket());
         }
@@ -129,7 +131,7 @@ final class LockedCall implements GuardListener {
 
     @Nullable
     Object start(MethodInvocation call) throws Throwable {
-        // Retry advice can repeat this.
+        // Retry advice can call this several times under one lock. Only the first call prepares the lock.
         if (!hasStarted) {
             List<OpenSession> sessions = isReentry ? List.of() : sessions();
             sessions.forEach(OpenSession::connect);
@@ -149,7 +151,10 @@ final class LockedCall implements GuardListener {
         return call.proceed();
     }
 
-    /** A previous holder that paused after its own guard can commit between the grant and this call's first guard. */
+    /**
+     * Refreshes the loaded entities after the first guard of each key. A previous holder may have paused after its own
+     * guard, and committed after this call's grant. Entities that were read before this guard can therefore be stale.
+     */
     @Override
     public void onAccepted(List<Grant> grants) {
         List<String> keys = grants.stream().map(Grant::key).toList();
@@ -181,7 +186,10 @@ final class LockedCall implements GuardListener {
         return method.isTransactional() || sessions().stream().anyMatch(OpenSession::needsConnection);
     }
 
-    /** An open-in-view request keeps its connection between transactions, so it returns that before it queues. */
+    /**
+     * Acquires the lock without occupying a pooled connection while it waits. An open-in-view request keeps its
+     * connection between transactions. If the lock is not available at once, this returns that connection first.
+     */
     private boolean acquireWithoutConnection() {
         List<OpenSession> idle = isReentry || method.maxWait() == null
                 ? List.of()
@@ -243,7 +251,7 @@ final class LockedCall implements GuardListener {
         return ticket != null;
     }
 
-    /** With a scope, only the last unlock closes the ticket, and not a try-with-resources in the method. */
+    /** Enters a scope, so that the method cannot release the lock early by closing the ticket. */
     private void protect() {
         try {
             ticket().enterScope();
@@ -252,7 +260,10 @@ final class LockedCall implements GuardListener {
         }
     }
 
-    /** Returns whether the work succeeded. An interrupt does not stop it, and so must not release the lock. */
+    /**
+     * Waits for asynchronous work, and returns whether it succeeded. An interrupt of this thread does not stop the
+     * work, so it only requests a stop. The wait continues, because the lock must outlast the work.
+     */
     private boolean await(Future<?> work) {
         try {
             work.get();
@@ -282,13 +293,15 @@ final class LockedCall implements GuardListener {
             Holds.signalIfLast(broker, ticket());
         }
         try {
-            // `isHeldByCurrentThread` ends the holds of a lost lock.
+            // If the method has called `isHeldByCurrentThread` after a loss, the hold count is already 0. Report the
+            // loss in that case, instead of an unlock without a hold.
             if (lock.getHoldCount() == 0) {
                 ticket().checkHeld();
             }
             lock.unlock();
         } catch (TicketException error) {
-            // A rollback after a loss throws the same error, so the caller would repeat the committed work.
+            // The caller takes this error to mean that the work was rolled back, and may repeat it. After a commit,
+            // the error is therefore only logged.
             if (!hasCommitted) {
                 throw error;
             }
