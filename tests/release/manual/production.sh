@@ -14,8 +14,8 @@ bin_dir=$(realpath "${1:?usage: production.sh BIN_DIR}")
 if [ $$ != 1 ] || [ "${2:-}" != --inside ]; then
     work=$(mktemp -d)
     trap 'rmdir "$work"' EXIT
-    all="generator generator_members generator_cas ca_passes repeated_steps walkthrough names_and_ipv6 changes leaks new_ca
-        resize mistakes restored_backup upgrade_0_6 upgrade_0_7"
+    all="generator generator_members generator_cas ca_passes repeated_steps check_warnings
+        walkthrough names_and_ipv6 changes leaks new_ca resize mistakes restored_backup upgrade_0_6 upgrade_0_7"
     for scenario in ${SCENARIOS:-$all}; do
         # Every process and mount ends with these namespaces.
         timeout --foreground --signal KILL 900 unshare --net --pid --mount-proc --kill-child \
@@ -34,6 +34,8 @@ pages=$(realpath "$(dirname "$0")/../../..")
 . "$pages/tests/release/manual/production-steps.sh"
 # shellcheck source=tests/release/manual/production-generator.sh
 . "$pages/tests/release/manual/production-generator.sh"
+# shellcheck source=tests/release/manual/production-check.sh
+. "$pages/tests/release/manual/production-check.sh"
 page=docs/operations/production.md
 recovery=docs/operations/recovery.md
 generate=$pages/deploy/production/generate.sh
