@@ -1,25 +1,17 @@
 # shellcheck shell=bash
 # The part of generate.sh that issues certificates.
 
-# sign KEY COMMON_NAME EXTENSIONS X509_FLAG...: prints a certificate. Spaces separate the extensions.
-sign() {
-    tr ' ' '\n' <<<"subjectKeyIdentifier=hash $3" >"${lock:?}/extensions" &&
-        openssl req -new -key "$1" -subj "/CN=$2" |
-        openssl x509 -req -sha256 -set_serial "0x$(openssl rand -hex 16)" -extfile "$lock/extensions" "${@:4}"
-}
-
 # create_ca PREFIX COMMON_NAME
 create_ca() {
     local key=private/$1ca-key.pem
     create "$key" new_key
-    create "private/$1ca.pem" sign "$key" "$2" \
-        "basicConstraints=critical,CA:TRUE keyUsage=critical,keyCertSign,cRLSign" -signkey "$key" -days 3650
+    create "private/$1ca.pem" "${example:?}/sign.sh" "$key" "$2"
 }
 
 # issuer PREFIX: prints the certificate that belongs to the CA key. While a CA is being replaced, its file has two.
 issuer() {
     local cas=private/$1ca.pem key=private/$1ca-key.pem count i
-    openssl pkey -in "$key" -pubout >"$lock/public-key" 2>/dev/null ||
+    openssl pkey -in "$key" -pubout >"${lock:?}/public-key" 2>/dev/null ||
         fail "${directory:?}/$key is not a private key: restore it from your backup"
     count=$(text "$cas" | grep -c '^-----BEGIN' || true)
     for ((i = 1; i <= count; i++)); do
@@ -35,15 +27,14 @@ issuer() {
 # create_certificate NODE PREFIX USAGES NAMES
 create_certificate() {
     local key=$1/$2key.pem cert=$1/$2cert.pem
-    local extensions="basicConstraints=CA:FALSE keyUsage=critical,digitalSignature authorityKeyIdentifier=keyid"
     if [ -e "$cert" ]; then
         [ -e "$key" ] || fail "$directory/$key is missing: restore it, or delete $cert to get a new pair"
         return
     fi
     issuer "$2" >"$lock/issuer"
     create "$key" new_key
-    create "$cert" sign "$key" "Ticketing node $1" "$extensions extendedKeyUsage=$3 subjectAltName=$4" \
-        -CA "$lock/issuer" -CAkey "private/$2ca-key.pem" -days 365
+    create "$cert" "$example/sign.sh" "$key" "Ticketing node $1" "$lock/issuer" "private/$2ca-key.pem" basicConstraints=CA:FALSE \
+        keyUsage=critical,digitalSignature authorityKeyIdentifier=keyid "extendedKeyUsage=$3" "subjectAltName=$4"
 }
 
 # create_certificates NODE HOST

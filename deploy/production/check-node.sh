@@ -12,15 +12,19 @@ config=/etc/ticketing/cluster.toml
 # These warnings describe the load or the calendar, or are part of a rotation. Every other one fails the check.
 tolerated='is slow to respond|is at its quota|the limit of --| expires (with)?in |Sessions that use the first of two'
 
-file_problems() {
-    local sum name output
+differing_files() {
+    local sum name
     while read -r sum name; do
         if [ ! -r "$name" ]; then
-            echo "/etc/ticketing/$name is missing or unreadable: generate, copy and reload the files"
+            echo "/etc/ticketing/$name is missing or unreadable"
         elif [ "$(sha256sum <"$name")" != "$sum  -" ]; then
-            echo "/etc/ticketing/$name differs from the directory: generate, copy and reload the files"
+            echo "/etc/ticketing/$name differs from the directory"
         fi
     done <<<"${files:?}"
+}
+
+load_problems() {
+    local output
     output=$(ticketing-server check-tenants /etc/ticketing/tenants.toml --config $config 2>&1) ||
         echo "the server cannot load its files: ${output#error: }"
 }
@@ -54,9 +58,10 @@ status_problems() {
 }
 
 main() {
-    local problems status='' deadline=$((SECONDS + ${wait_secs:?}))
+    local differences problems status='' deadline=$((SECONDS + ${wait_secs:?}))
     cd /etc/ticketing || return
-    problems=$(file_problems)
+    differences=$(differing_files)
+    problems=$({ echo "$differences" && load_problems; } | grep .)
     if [ -z "$problems" ]; then
         # The server takes a few seconds to warn of a file that it has not reloaded.
         for _ in {1..5}; do [ -z "$(find . -type f -newermt '5 seconds ago')" ] || sleep 1; done
@@ -73,6 +78,7 @@ main() {
     grep ^warning <<<"$status" | grep -E "$tolerated" | sed 's/^warning */  warning: /'
     if [ -n "$problems" ]; then
         echo "  error: ${problems//$'\n'/$'\n'  error: }"
+        [ -z "$differences" ] || return "${files_differ:?}"
         return 1
     fi
     echo "  ready, $(awk '$1 == "role" { print $2 }' <<<"$status")"

@@ -8,7 +8,8 @@ unset CDPATH
 usage="Usage: $0 DIRECTORY
 
 Checks over SSH that every node of the cluster in DIRECTORY has that directory's current files, has loaded them,
-and is a ready member. It changes nothing on the nodes. It prints each problem, and exits with 1 if there is any."
+and is a ready member. It changes nothing on the nodes. It prints each problem, and exits with 1 if there is any.
+An unfinished rotation or CA replacement is only a warning."
 
 example=$(cd "$(dirname "$0")" && pwd)
 # shellcheck source=deploy/production/directory.sh
@@ -36,6 +37,37 @@ own_files() {
             *~) ;;
             *) is_shared "${file#*/}" || echo "$(checksum <"$file") ${file#*/}" ;;
         esac
+    done
+}
+
+# count_roots FILE: prints the number of self-signed certificates, so that a CA with its chain counts once.
+count_roots() {
+    text "$1" | openssl crl2pkcs7 -nocrl -certfile /dev/stdin 2>/dev/null | openssl pkcs7 -print_certs -noout 2>/dev/null |
+        awk 'sub(/^subject=/, "") { subject = $0 } sub(/^issuer=/, "") && $0 == subject { count++ } END { print count + 0 }'
+}
+
+# Prints a line for each procedure that needs another pass. Until then, the old secret or CA stays valid.
+unfinished_procedures() {
+    local file ca pass
+    for file in private/*[.-]secret; do
+        [ "$(secrets_in "$file" | wc -l)" -lt 2 ] ||
+            echo "the rotation of $file is unfinished, so its old secret still works:" \
+                "continue with the second pass of docs/operations/production.md#secret-rotation"
+    done
+    for ca in private/{,peer-}ca; do
+        pass=
+        if [ -e "$ca-key.pem.new" ]; then
+            if [ -e "$ca.pem.new" ]; then pass=second; else pass=first; fi
+        elif [ -e "$ca.pem.new" ]; then
+            pass=third
+        fi
+        if [ -n "$pass" ]; then
+            echo "the replacement of $ca.pem is unfinished, so its old CA is still trusted:" \
+                "continue with the $pass pass of docs/operations/production.md#new-ca"
+        elif [ "$(count_roots "$ca.pem")" -gt 1 ]; then
+            echo "$ca.pem has several CAs, so a replacement may be unfinished: continue it in the copy of the directory" \
+                "where it started, or remove the CA that no node uses"
+        fi
     done
 }
 
@@ -74,17 +106,25 @@ for node in "${names[@]:0:${#hosts[@]}}"; do
     done
 done
 
-failed=()
+failed=() differs=
 if inconsistencies | sed 's/^/error: /' | grep . >&2; then failed+=("$directory"); fi
 shared=$(shared_files)
 deadline=$((SECONDS + settle_secs))
 for i in "${!hosts[@]}"; do
     echo "Node ${names[i]} at ${hosts[i]}:"
-    if ! check_node "${names[i]}" "${hosts[i]}" $((deadline - SECONDS)); then
-        failed+=("node ${names[i]}")
-        # The other nodes would only keep warning of this one.
-        deadline=0
-    fi
+    check_node "${names[i]}" "${hosts[i]}" $((deadline - SECONDS)) && continue
+    [ $? != "$files_differ" ] || differs=yes
+    failed+=("node ${names[i]}")
+    # The other nodes would only keep warning of this one.
+    deadline=0
 done
+unfinished_procedures | sed 's/^/warning: /'
+[ -z "$differs" ] || cat <<END
+The nodes' files differ from $directory. Either side may be outdated:
+* If the directory has the latest changes, generate, copy and reload the files.
+* If the nodes have them, copying the files would undo those changes, and could restore a leaked secret.
+  Use the current copy of the directory, or import the nodes' files: see $import_steps.
+  An import discards every edit that you have not deployed, including a replaced secret.
+END
 [ ${#failed[@]} = 0 ] || fail "the check failed for $(printf '%s, ' "${failed[@]}" | sed 's/, $//')"
 echo "All ${#hosts[@]} nodes are ready, and use the current files."

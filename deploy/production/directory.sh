@@ -6,6 +6,9 @@ names=(a b c d e)
 # The addresses of the members, in the order of their names.
 hosts=()
 import_steps=docs/operations/production.md#importing-deployed-files
+# The exit code of check-node.sh if a node's files differ from the directory.
+# shellcheck disable=SC2034 # check.sh and check-node.sh use it.
+files_differ=3
 
 fail() {
     echo "error: $*" >&2
@@ -23,6 +26,8 @@ text() {
     local clean=$'s/\r//g; 1s/^\xef\xbb\xbf//'
     if is_utf16 "$1"; then iconv -f UTF-16 -t UTF-8 "$1" | sed "$clean"; else sed "$clean" "$1"; fi
 }
+
+secrets_in() { text "$1" | sed -E 's/^[[:space:]]+//; s/[[:space:]]+$//; /^#.*[[:space:]]/d; /^#.{0,14}$/d; /^$/d'; }
 
 checksum() {
     local output

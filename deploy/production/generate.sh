@@ -45,8 +45,6 @@ create_node() {
     write "$1/member-list" member_list "$1/cluster.toml"
 }
 
-secrets_in() { text "$1" | sed -E 's/^[[:space:]]+//; s/[[:space:]]+$//; /^#.*[[:space:]]/d; /^#.{0,14}$/d; /^$/d'; }
-
 # During a rotation, the nodes accept two secrets. Clients and Prometheus need only the new one.
 newest_secret() { secrets_in "$1" | tail -n 1; }
 
@@ -133,13 +131,37 @@ check_secrets() {
     done
 }
 
-# A running node rejects such a file, and a restart with it would cut the node off from the others.
-is_peer_secret_replaced() {
-    local file previous=/dev/null
+secret_files_in() { text "$1" | sed -nE "s/^[^#]*secret_file[^=]*=[[:space:]]*[\"']([^\"']*).*/\\1/p"; }
+
+# keeps_none FUNCTION NAME: whether private/NAME has none of the lines that FUNCTION finds in its previous version.
+keeps_none() {
+    # A source that is not a link is new or imported, so it takes nothing away from the nodes.
+    [ -L "private/$2" ] && [ -e "a/$2" ] && "$1" "a/$2" | grep . >/dev/null &&
+        ! "$1" "a/$2" | grep -Fxf <("$1" "private/$2") >/dev/null
+}
+
+# Prints a line for each source that was overwritten, which `>` instead of `>>` does by mistake.
+overwritten_sources() {
+    local file name previous=/dev/null
     for file in "$directory"/replaced/*/a/peer-secret; do previous=$file; done
-    # Restoring the previous version is the remedy.
-    [ -e a/peer-secret ] && ! cmp -s "$previous" private/peer-secret &&
-        ! secrets_in a/peer-secret | grep -Fxf <(secrets_in private/peer-secret) >/dev/null
+    for file in private/*[.-]secret; do
+        name=${file#*/}
+        keeps_none secrets_in "$name" || continue
+        if [ "$name" != peer-secret ]; then
+            echo "$file keeps none of its secrets, so the nodes will reject every client that still uses one." \
+                "This is expected after a leak. For a rotation, put the previous secret from $backup/a/$name on the first line," \
+                "and run this script again"
+        # Restoring the previous peer secret is the remedy, so that causes no further warning.
+        elif ! cmp -s "$previous" "$file"; then
+            echo "$file has none of its previous secrets, so a running cluster cannot switch to it." \
+                "Unless you are creating a new cluster, restore $file from $backup/a/$name," \
+                "run this script again, and see docs/operations/production.md#leaked-peer-secret"
+        fi
+    done
+    if keeps_none secret_files_in tenants.toml; then
+        echo "private/tenants.toml keeps none of its credentials, so the nodes will reject every client that still uses one." \
+            "Unless you intend that, add them from $backup/a/tenants.toml, and run this script again"
+    fi
 }
 
 stage() {
@@ -257,8 +279,7 @@ elif [ -e import-needed ]; then
     advice="Import the nodes' files first, and then repeat your edit: see $import_steps"
 fi
 check_secrets
-replaced_peer_secret=
-if is_peer_secret_replaced; then replaced_peer_secret=$backup/a/peer-secret; fi
+overwritten=$(overwritten_sources)
 
 conflicts=
 for_each_copy refresh_or_report
@@ -284,7 +305,4 @@ cat <<END
   prometheus/  for Prometheus
   private/     has the CA keys, the secrets and the tenants file: back it up, and keep it off the nodes
 END
-[ -z "$replaced_peer_secret" ] ||
-    warn "private/peer-secret has none of its previous secrets, so a running cluster cannot switch to it." \
-        "Unless you are creating a new cluster, restore private/peer-secret from $replaced_peer_secret," \
-        "run this script again, and see docs/operations/production.md#leaked-peer-secret"
+[ -z "$overwritten" ] || warn "${overwritten//$'\n'/$'\n'warning: }"

@@ -262,6 +262,8 @@ ca_pass() {
     follow "$page" "${words[$1 - 1]}" "${2:-}"
 }
 
+interrupt_first_ca_pass() { ca_pass 1 "s/(echo; cat/echo interrupted \&\& false \&\& &/"; }
+
 test_ca_passes() {
     local prefix only_ca="s/in ca peer-ca/in ca/"
     "$generate" "$files" a b c d e
@@ -274,7 +276,7 @@ test_ca_passes() {
     step "new CA: a repetition completes a first pass that was interrupted between the CAs, or within one"
     ca_pass 1 "$only_ca"
     cp "$files/private/ca.pem.new" "$work/first"
-    rejects "^interrupted" ca_pass 1 "s/rm \$ca.csr/echo interrupted \&\& false/"
+    rejects "^interrupted" interrupt_first_ca_pass
     ca_pass 1
     cmp "$work/first" "$files/private/ca.pem.new"
     changes_nothing ca_pass 1
@@ -285,16 +287,18 @@ test_ca_passes() {
 
     step "new CA: a repetition completes the second pass, which keeps the old keys"
     ca_pass 2 "$only_ca"
+    changes_nothing rejects "second pass has already run for ca" ca_pass 1
     ca_pass 2
     for prefix in "" peer-; do cmp "$work/old/private/${prefix}ca-key.pem" "$files/private/${prefix}ca-key.pem.old"; done
     changes_nothing rejects "a/cert.pem" ca_pass 3
     quietly "$generate" "$files"
 
-    step "new CA: the first pass changes nothing after the second"
-    changes_nothing ca_pass 1
+    step "new CA: the first pass fails after the second, because it would keep the current key"
+    changes_nothing rejects "second pass has already run for ca" ca_pass 1
 
     step "new CA: the third pass verifies every member, and a repetition completes it"
     ca_pass 3 "$only_ca"
+    changes_nothing rejects "second pass has already run for peer-ca" ca_pass 1
     mv "$files/e/peer-cert.pem" "$work"
     cp "$work/old/e/peer-cert.pem" "$files/e"
     changes_nothing rejects "e/peer-cert.pem: verification failed" ca_pass 3
@@ -306,4 +310,83 @@ test_ca_passes() {
         rejects failed openssl verify -CAfile "$files/e/${prefix}ca.pem" "$work/old/e/${prefix}cert.pem"
     done
     if find "$files"/{[a-e],client,prometheus} -name '*ca-key*' | grep .; then fail "a CA key was copied"; fi
+}
+
+test_backdating() {
+    local prefix file
+    # A time zone must not shift the dates.
+    export TZ=EAST-14
+    "$generate" "$files" a b c
+    for _ in first replaced; do
+        step "a machine whose clock is 59 minutes behind accepts the certificates and their CAs"
+        for prefix in "" peer-; do
+            for file in "$files"/[abc]/"${prefix}cert.pem"; do
+                openssl verify -x509_strict -attime $(($(date +%s) - 59 * 60)) -CAfile "$files/a/${prefix}ca.pem" "$file"
+            done
+        done
+        ca_pass 1
+        ca_pass 2
+        "$generate" "$files"
+        ca_pass 3
+        "$generate" "$files"
+    done
+}
+
+test_overwritten_secrets() {
+    local secret
+    "$generate" "$files" a b c
+    step "generate.sh: a new secret and a complete rotation cause no warning"
+    follow "$page" tenant.billing
+    quietly "$generate" "$files"
+    for secret in shop-web.secret admin-secret peer-secret; do
+        follow "$page" "(echo; " "s/shop-web.secret/$secret/"
+        quietly "$generate" "$files"
+        follow "$page" "sed -i" "s/shop-web.secret/$secret/"
+        quietly "$generate" "$files"
+    done
+
+    for secret in shop-web.secret billing-jobs.secret admin-secret; do
+        step "generate.sh: warns of > instead of >> for $secret, although a comment and a blank line remain"
+        printf '\n# the same comment\n' | tee -a "$files/private/$secret" >"$work/comment"
+        quietly "$generate" "$files"
+        cp "$files/private/$secret" "$work/previous"
+        follow "$page" "(echo; " "s/shop-web.secret/$secret/; s/>>/>/"
+        cat "$work/comment" >>"$files/private/$secret"
+        warns "private/$secret keeps none of its secrets.* expected after a leak" "$generate" "$files"
+        if cat "$work/previous" "$files/private/$secret" | grep '^[0-9a-f]' | grep -Ff - "$work/errors"; then fail "a secret was printed"; fi
+
+        step "generate.sh: the file that the warning names turns the mistake into a rotation"
+        cmp "$work/previous" "$(sed -n 's/.* previous secret from \(.*\) on the first line.*/\1/p' "$work/errors")"
+        cat "$work/previous" "$files/a/$secret" >"$files/private/$secret"
+        quietly "$generate" "$files"
+    done
+
+    step "generate.sh: warns of > instead of >> for a new tenant"
+    follow "$page" tenant.billing "s/billing/mail/g; s/>>/>/"
+    warns "private/tenants.toml keeps none of its credentials" "$generate" "$files"
+
+    step "generate.sh: an imported secret causes no warning, even if node a is lost"
+    mkdir "$files/import"
+    cp -r "$files/b" "$files/import"
+    for secret in "$files"/import/b/*secret; do openssl rand -hex 32 >"$secret"; done
+    quietly "$generate" "$files"
+}
+
+test_second_pass() {
+    local ending file
+    mkdir -p "$files/private"
+    cd "$files/private" || return
+    step "every second pass keeps only the new secret, however the file ends"
+    for ending in '' '\n' '\n\n' '\r\n\r\n' '\n \t\n' '\n# rotated in January' '\r\n  #old\r\n\r\n'; do
+        for file in shop-web.secret peer-secret; do
+            printf '\xef\xbb\xbf# a comment\nthe-previous-secret\n\nthe-new-%s%b' $file "$ending" | tee $file >"$work/$file"
+            follow "$page" "d' ~/ticketing-production/private/$file"
+            [ "$(tr -d '\r' <$file)" = the-new-$file ] || fail "$file is wrong for the ending $ending"
+        done
+        cp "$work/shop-web.secret" client-secret
+        cp "$work/peer-secret" .
+        follow docs/operations/kubernetes.md "sed -i" 's/ &&$//; q'
+        [ "$(cat client-secret peer-secret | tr -d '\r\n')" = the-new-shop-web.secretthe-new-peer-secret ] ||
+            fail "the Kubernetes secrets are wrong for the ending $ending"
+    done
 }

@@ -71,7 +71,7 @@ copy_and_reload() {
 
 restart_node() { on "$1" follow "$page" "the node's own name" "s/@a/@${1:0:1}/; ${2:-}"; }
 
-# apply_change [restart]: follows the change procedure after its first step.
+# apply_change [restart]: follows the change procedure after its edit.
 apply_change() {
     local node
     follow "$page" "saved addresses"

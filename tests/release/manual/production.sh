@@ -14,7 +14,8 @@ bin_dir=$(realpath "${1:?usage: production.sh BIN_DIR}")
 if [ $$ != 1 ] || [ "${2:-}" != --inside ]; then
     work=$(mktemp -d)
     trap 'rmdir "$work"' EXIT
-    all="generator generator_members generator_cas ca_passes repeated_steps check_warnings
+    all="generator generator_members generator_cas ca_passes repeated_steps backdating overwritten_secrets second_pass
+        check_warnings check_unfinished check_outdated
         walkthrough names_and_ipv6 changes leaks new_ca resize mistakes restored_backup upgrade_0_6 upgrade_0_7"
     for scenario in ${SCENARIOS:-$all}; do
         # Every process and mount ends with these namespaces.
@@ -163,6 +164,7 @@ test_changes() {
     start_hold
 
     step "new tenant"
+    initial_check
     follow $page tenant.billing
     apply_change
     await_healthy
@@ -182,6 +184,7 @@ test_changes() {
     update_application
 
     step "rotation, second pass: only the new secrets work"
+    initial_check | grep "^warning: the rotation of private/peer-secret is unfinished"
     for secret in "${secrets[@]}"; do follow $page "sed -i" "s/shop-web.secret/$secret/"; done
     apply_change
     await_healthy
