@@ -1,7 +1,8 @@
 //! Decides that a leader's engine hangs, for any number of threads.
 //!
 //! With one thread, a hung engine blocks the whole runtime. With several, Raft and its heartbeats continue, although
-//! no request is served. A leader is therefore responsive only while both its runtime and its engine run.
+//! no request is served. A leader therefore hangs if either its runtime or its engine stays silent. The two silences are
+//! counted separately, because a busy leader that alternates between them is making progress.
 //!
 //! The restore of a large table blocks the engine too, but a successor would have the same work. A restore therefore
 //! counts as responsive for as long as it advances.
@@ -13,8 +14,11 @@ use tokio::sync::Notify;
 
 use crate::types::timing::ENGINE_INTERVAL;
 
-/// A leader that is unresponsive for this long has hung, and another node must take over.
+/// A leader whose runtime is silent for this long has hung, and another node must take over.
 pub(crate) const MAX_STALL: Duration = Duration::from_secs(5);
+
+/// The same for its engine, which may already have slept for an interval when it blocks.
+const MAX_ENGINE_SILENCE: Duration = MAX_STALL.saturating_add(ENGINE_INTERVAL);
 
 /// What has happened since the previous observation.
 #[derive(Clone, Copy, Debug, Default)]
@@ -27,21 +31,22 @@ pub(crate) struct Activity {
 /// A state machine without I/O or a clock.
 #[derive(Debug, Default)]
 pub(crate) struct HangDetector {
-    /// The time since the engine last ran.
+    /// The time since the runtime last ran, or a restore advanced.
+    runtime_silence: Duration,
+    /// The time since the engine last ran, or a restore advanced.
     engine_silence: Duration,
-    /// The time since the leader was last responsive.
-    stall: Duration,
 }
 
 impl HangDetector {
     /// Records the activity during the time `elapsed`, and returns whether the engine hangs.
     pub(crate) fn observe(&mut self, elapsed: Duration, activity: Activity) -> bool {
         let is_restoring = activity.restore && !fault!(LongRestoreCountsAsHung);
-        self.engine_silence =
-            if activity.engine || is_restoring { Duration::ZERO } else { self.engine_silence + elapsed };
-        let is_responsive = is_restoring || activity.runtime && self.engine_silence <= ENGINE_INTERVAL;
-        self.stall = if is_responsive { Duration::ZERO } else { self.stall + elapsed };
-        self.stall >= MAX_STALL
+        let next = |silence: Duration, has_run: bool| {
+            if has_run || is_restoring { Duration::ZERO } else { silence + elapsed }
+        };
+        self.runtime_silence = next(self.runtime_silence, activity.runtime);
+        self.engine_silence = next(self.engine_silence, activity.engine);
+        self.runtime_silence >= MAX_STALL || self.engine_silence >= MAX_ENGINE_SILENCE
     }
 }
 
@@ -129,6 +134,27 @@ mod tests {
             let mut detector = HangDetector::default();
             assert_eq!(first_hung_step(&mut detector, activity), expected, "{runtime} {engine} {restore}");
             assert!(!detector.observe(STEP, Activity { runtime: true, engine: true, restore: false }));
+        }
+    }
+
+    /// A pause can end with an observation of only the runtime or only the engine, because they report separately.
+    #[test]
+    fn pauses_do_not_add_up() {
+        for runtime_period in 1..=51 {
+            for engine_period in 1..=61 {
+                for engine_delay in [0, 1, engine_period / 2] {
+                    let activity = |step: u32| Activity {
+                        runtime: step.is_multiple_of(runtime_period),
+                        engine: step % engine_period == engine_delay % engine_period,
+                        restore: false,
+                    };
+                    assert_eq!(
+                        first_hung_step(&mut HangDetector::default(), activity).is_some(),
+                        runtime_period > 50 || engine_period > 60,
+                        "{runtime_period} {engine_period} {engine_delay}"
+                    );
+                }
+            }
         }
     }
 

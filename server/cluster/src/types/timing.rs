@@ -16,7 +16,7 @@ const MAX_ROUND_TRIP_MS: u16 = 500;
 /// The heartbeat interval. Heartbeats are pipelined, so it does not depend on the round-trip time.
 pub(crate) const HEARTBEAT: Duration = Duration::from_millis(100);
 
-/// The longest time for which an idle engine may sleep. A longer silence counts towards a hang.
+/// The longest time for which an idle engine may sleep. The detection of a hang allows for it.
 pub const ENGINE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Processing time allowed on top of the round trip, for a peer that is short of CPU or has a slow disk.
