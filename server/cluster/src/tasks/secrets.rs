@@ -188,7 +188,7 @@ mod tests {
         }
         drop(peer);
         for (values, is_leader, lacking, is_revoked) in
-            [("a", false, 1, false), ("b", false, 0, false), ("a", true, 0, true)]
+            [("a", false, 1, false), ("b", false, 0, false), ("c", true, 0, true)]
         {
             known.load(node(NEW, &[values]).1, is_leader);
             assert_eq!(

@@ -6,11 +6,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::types::announcement::{Announcement, Tags};
+use crate::types::announcement::{Announcement, CLIENT_SECRET, Tags};
 use crate::types::cluster_state::{NodeId, Secrets};
 
-/// Bounds the memory of a leader that stays in office through very many reloads. It forgets the oldest values first.
-const MAX_REVOKED: usize = 4096;
+/// Bounds the memory of a process that sees very many reloads. It forgets the earliest removals first.
+const MAX_FORMER_VALUES: usize = 4096;
 
 /// Computes the tag of a label and a value.
 pub(crate) type TagFunction = Box<dyn Fn(&str, &[u8]) -> u128 + Send>;
@@ -26,20 +26,37 @@ pub(crate) struct MemberTags {
     pub(crate) tag: TagFunction,
 }
 
-/// The values that another member accepts and this node does not.
+/// How the values that another member accepts compare with those of this node.
 #[derive(Default)]
 struct Surplus {
-    /// Those that this node has not revoked.
+    /// Those that this node neither accepts nor has revoked.
     values: BTreeSet<TaggedValue>,
     has_revoked: bool,
+    has_own_client_secrets: bool,
+}
+
+/// One value of a secret of this node: its label and its bytes.
+type OwnValue = (String, Vec<u8>);
+
+/// A value that this process has accepted, and that a reload has removed.
+struct FormerValue {
+    value: OwnValue,
+    /// The number of the load with which this process first accepted it.
+    first_load: u64,
+    /// Whether this node has revoked it as the leader, and no other node has been the leader since.
+    is_revoked: bool,
 }
 
 #[derive(Default)]
 pub(crate) struct KnownSecrets {
     /// `None` until the server has announced its secrets.
     own: Option<Arc<Announcement>>,
-    /// The labels and values that this node has removed as the leader since another node was the leader, newest first.
-    revoked: Vec<(String, Vec<u8>)>,
+    /// The number of loads so far.
+    loads: u64,
+    /// For each valid value, the number of the load with which this process first accepted it.
+    first_loads: BTreeMap<OwnValue, u64>,
+    /// The latest removal comes first.
+    former: Vec<FormerValue>,
     /// An unreachable member keeps its entry.
     members: BTreeMap<NodeId, (MemberTags, Surplus)>,
 }
@@ -51,21 +68,34 @@ impl KnownSecrets {
 
     /// Records the values that this node accepts after its start or a reload.
     pub(crate) fn load(&mut self, valid: Secrets, is_leader: bool) {
-        let previous = self.own.take().unwrap_or_default();
-        let removed = previous.valid.iter().filter(|_| is_leader);
-        let removed = removed.flat_map(|(label, values)| values.iter().map(|it| (label.clone(), it.clone())));
-        self.revoked = removed
-            .chain(std::mem::take(&mut self.revoked))
-            .filter(|(label, value)| !valid.get(label).is_some_and(|values| values.contains(value)))
-            .take(MAX_REVOKED)
-            .collect();
-        self.own = Some(Arc::new(previous.followed_by(valid)));
+        self.loads += 1;
+        let values = valid.iter().flat_map(|(label, all)| all.iter().map(|it| (label.clone(), it.clone())));
+        let mut first_loads: BTreeMap<_, _> = values.map(|value| (value, self.loads)).collect();
+        let (returned, former): (Vec<_>, Vec<_>) =
+            std::mem::take(&mut self.former).into_iter().partition(|it| first_loads.contains_key(&it.value));
+        let (retained, removed): (Vec<_>, Vec<_>) =
+            std::mem::take(&mut self.first_loads).into_iter().partition(|it| first_loads.contains_key(&it.0));
+
+        let removed = removed.into_iter().map(|(value, first_load)| {
+            // Only an older value indicates a stale file. A newer one returns when the operator repeats a replacement
+            // after undoing it, and the replaced value must then be revoked again.
+            let is_stale_file = returned.iter().any(|it| it.value.0 == value.0 && it.first_load < first_load);
+            FormerValue { value, first_load, is_revoked: is_leader && !is_stale_file }
+        });
+        self.former = removed.chain(former).take(MAX_FORMER_VALUES).collect();
+        first_loads
+            .extend(retained.into_iter().chain(returned.into_iter().map(|it| (it.value, it.first_load))));
+        self.first_loads = first_loads;
+        self.own = Some(Arc::new(self.own.take().unwrap_or_default().followed_by(valid)));
         self.compare_again();
     }
 
     /// Records that another node is the leader, which ends the special status of this node's revocations.
     pub(crate) fn follow(&mut self) {
-        if !std::mem::take(&mut self.revoked).is_empty() {
+        if self.former.iter().any(|it| it.is_revoked) {
+            for former in &mut self.former {
+                former.is_revoked = false;
+            }
             self.compare_again();
         }
     }
@@ -97,6 +127,11 @@ impl KnownSecrets {
         self.members.get(&node).is_some_and(|(_, surplus)| surplus.has_revoked)
     }
 
+    /// Whether a member accepts every value of the client secret that this node accepts.
+    pub(crate) fn accepts_own_client_secrets(&self, node: NodeId) -> bool {
+        self.members.get(&node).is_some_and(|(_, surplus)| surplus.has_own_client_secrets)
+    }
+
     fn compare_again(&mut self) {
         for (node, (member, _)) in std::mem::take(&mut self.members) {
             self.record(node, member);
@@ -106,7 +141,8 @@ impl KnownSecrets {
     fn surplus(&self, MemberTags { tags, tag }: &MemberTags) -> Surplus {
         let mut surplus = Surplus::default();
         let Some(own) = &self.own else { return surplus };
-        let revoked: BTreeSet<_> = self.revoked.iter().map(|(label, value)| tag(label, value)).collect();
+        let revoked = self.former.iter().filter(|it| it.is_revoked);
+        let revoked: BTreeSet<_> = revoked.map(|it| tag(&it.value.0, &it.value.1)).collect();
         for (label, theirs) in tags {
             surplus.has_revoked |= !theirs.is_disjoint(&revoked);
             let ours = match own.valid.get(label) {
@@ -115,6 +151,7 @@ impl KnownSecrets {
                 // Without a setting such as a client CA, this node does not check that credential, so it rejects none.
                 None => continue,
             };
+            surplus.has_own_client_secrets |= label == CLIENT_SECRET && theirs.is_superset(&ours);
             let values = theirs.difference(&ours).filter(|value| !revoked.contains(value));
             surplus.values.extend(values.map(|value| (label.clone(), *value)));
         }
@@ -125,4 +162,36 @@ impl KnownSecrets {
 /// Whether this is the label of a secret of a credential in the tenants file. Labels are part of the peer protocol.
 fn is_tenant_secret(label: &str) -> bool {
     label.strip_prefix("admin ").unwrap_or(label).starts_with("secret of credential ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn secrets(values: impl Iterator<Item = usize>) -> Secrets {
+        values
+            .map(|value| (format!("secret of credential {value}"), vec![value.to_be_bytes().to_vec()]))
+            .collect()
+    }
+
+    #[test]
+    fn only_the_latest_removals_are_remembered() {
+        let mut known = KnownSecrets::default();
+        for values in [0..MAX_FORMER_VALUES + 1, MAX_FORMER_VALUES..MAX_FORMER_VALUES + 1, 0..0] {
+            known.load(secrets(values), true);
+        }
+        assert_eq!((known.former.len(), known.first_loads.len()), (MAX_FORMER_VALUES, 0));
+        assert_eq!(known.former[0].value.1, MAX_FORMER_VALUES.to_be_bytes());
+    }
+
+    /// Peers of 0.7.0 and earlier act on this list.
+    #[test]
+    fn the_announcement_lists_a_removed_value_even_if_it_is_not_revoked() {
+        let mut known = KnownSecrets::default();
+        for value in ["old", "new", "old"] {
+            known.load([(CLIENT_SECRET.to_owned(), vec![value.into()])].into(), true);
+        }
+        assert!(known.former.iter().all(|it| !it.is_revoked));
+        assert_eq!(known.own().unwrap().removed[CLIENT_SECRET], [b"new"]);
+    }
 }

@@ -3,11 +3,16 @@
 //! Only the leader serves clients, so its secrets decide who is admitted. No node knows which files are the right
 //! ones, and the majority therefore decides: a leader that *lacks* a value that a majority of all voters accepts
 //! transfers leadership. The target must accept that value and report no problem. Such a target has no reason to
-//! transfer again, so leadership cannot cycle, even between releases whose rules differ.
+//! transfer again, so leadership cannot cycle, even between releases whose rules differ. For the client secret, the
+//! transfer must also be unlikely to lock out clients: the target accepts all of the leader's values, or has more sessions.
 //!
 //! There is one exception. An operator revokes a leaked secret on the leader first, which leaves the leader in the
 //! minority on purpose. A leader therefore does not lack a value that it has removed as the leader, and it does not
-//! transfer leadership to a member that accepts that value unless it has to leave.
+//! transfer leadership to a member that accepts that value unless it has to leave. A reload that returns to an older
+//! value is not a revocation, because that is what a stale file looks like.
+//!
+//! No rule can infer every intention from the files. Document any further case as a limit in the manual instead of
+//! adding a condition, because each condition multiplies the states that operators and other releases must handle.
 
 use crate::types::announcement::CLIENT_SECRET;
 use crate::types::cluster_state::NodeId;
@@ -33,10 +38,13 @@ pub(crate) fn successors(leader: &Fitness, reason: Reason, candidates: &[NodeId]
         let (own, lacking) = (leader.profile_without_secrets(), leader.secrets.lacking(&leader.voters));
         eligible.retain(|&node| {
             let other = profile(node);
-            // Removing a client secret closes no session, so the sessions show which nodes the clients can use.
-            let has_clients = other.sessions() > own.sessions() || own.sessions() == 0;
+            // A member that accepts all of the leader's client secrets locks out no client. Otherwise the sessions must
+            // show which nodes the clients can use, because removing a client secret closes none.
+            let admits_clients = leader.secrets.accepts_own_client_secrets(node)
+                || other.sessions() > own.sessions()
+                || own.sessions() == 0;
             let has_secret = lacking.iter().any(|value| {
-                leader.secrets.accepts(node, value) && (value.0 != CLIENT_SECRET || has_clients)
+                leader.secrets.accepts(node, value) && (value.0 != CLIENT_SECRET || admits_clients)
             });
             let is_better = has_secret && other.is_sound() || own.should_transfer_to(other);
             leader.members.contains_key(&node) && is_better && rejects_revoked(node)

@@ -31,6 +31,17 @@ const RELOADS: [(Values, Values); 8] = [
     (0b100, 0b011),
 ];
 
+/// The values of a rotation. In a leak, the old one has leaked.
+const OLD: Values = 0b001;
+const NEW: Values = 0b010;
+const BOTH: Values = OLD | NEW;
+const THIRD: Values = 0b100;
+
+/// Each value of a set.
+fn each(values: Values) -> impl Iterator<Item = Values> {
+    (0..6).map(|bit| 1 << bit).filter(move |value| values & value != 0)
+}
+
 /// How node 0, the leader, has come to its current values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum History {
@@ -48,8 +59,8 @@ struct State {
     labels: &'static [&'static str],
     /// By node.
     values: Vec<Values>,
-    /// The leader's values before its reload.
-    previous: Values,
+    /// The leader's values before each of its reloads, oldest first.
+    earlier: Vec<Values>,
     history: History,
     /// The node that is down.
     down: Option<usize>,
@@ -62,8 +73,21 @@ struct State {
 impl State {
     /// A cluster without sessions, in which nothing has changed.
     fn new(labels: &'static [&'static str], values: Vec<Values>) -> Self {
-        let (previous, sessions) = (values[0], vec![0; values.len()]);
-        Self { labels, values, previous, history: Restarted, down: None, unaware: 0, sessions }
+        let sessions = vec![0; values.len()];
+        Self { labels, values, earlier: Vec::new(), history: Restarted, down: None, unaware: 0, sessions }
+    }
+
+    /// A cluster whose leader has started with the first of these `files`, and has reloaded the others as the leader.
+    fn after(labels: &'static [&'static str], files: &[Values], followers: &[Values]) -> Self {
+        let (current, earlier) = files.split_last().unwrap();
+        let state = Self::new(labels, [&[*current], followers].concat());
+        Self { earlier: earlier.to_vec(), history: ReloadedAsLeader, ..state }
+    }
+
+    /// The values of each file that the leader's process has loaded, oldest first.
+    fn files(&self) -> Vec<Values> {
+        let earlier = self.earlier.iter().copied().filter(|_| self.history != Restarted);
+        earlier.chain([self.values[0]]).collect()
     }
 
     fn up(&self) -> impl Iterator<Item = usize> {
@@ -75,15 +99,25 @@ impl State {
     }
 
     fn revoked(&self) -> Values {
-        if self.history == ReloadedAsLeader { self.previous & !self.values[0] } else { 0 }
+        if self.history != ReloadedAsLeader {
+            return 0;
+        }
+        let files = self.files();
+        let first_file = |value: Values| files.iter().position(|file| file & value != 0);
+        let is_revoked = |&value: &Values| {
+            let Some(last) = files.iter().rposition(|file| file & value != 0) else { return false };
+            let credential = if value & 0b111 == 0 { 0b111_000 } else { 0b111 };
+            let added = files[last + 1] & !files[last] & credential;
+            each(added).all(|other| first_file(other) >= first_file(value))
+        };
+        each(!self.values[0]).filter(is_revoked).sum()
     }
 
     /// The expected values that `node` lacks while node 0 is the leader.
     fn lacking(&self, node: usize) -> Values {
         let known = || (0..self.values.len()).filter(|other| self.knows(node, *other));
         let acceptors = |value: Values| known().filter(|other| self.values[*other] & value != 0).count();
-        let majority: Values =
-            (0..6).map(|bit| 1 << bit).filter(|it| acceptors(*it) * 2 > self.values.len()).sum();
+        let majority: Values = each(!0).filter(|it| acceptors(*it) * 2 > self.values.len()).sum();
         majority & !self.values[node] & !(if node == 0 { self.revoked() } else { 0 })
     }
 
@@ -103,20 +137,18 @@ impl State {
         let mut fitness = Fitness::default();
         fitness.voters = (0..).take(self.values.len()).collect();
         fitness.set_port(ClientPort { sessions: self.sessions[node], ..ClientPort::default() });
-        let has_reloaded = node == 0 && self.history != Restarted;
-        fitness
-            .secrets
-            .load(self.secrets(if has_reloaded { self.previous } else { self.values[node] }), false);
+        let files = if node == 0 { self.files() } else { vec![self.values[node]] };
+        fitness.secrets.load(self.secrets(files[0]), false);
         for other in (0..self.values.len()).filter(|other| *other != node && self.knows(node, *other)) {
             let tags = self.secrets(self.values[other]).into_iter();
             let tags = tags.map(|(label, values)| (label, values.iter().map(|it| it[0].into()).collect()));
             let member = MemberTags { tags: tags.collect(), tag: Box::new(|_, value| value[0].into()) };
             fitness.secrets.record(other as NodeId, member);
         }
-        if has_reloaded {
-            fitness.secrets.load(self.secrets(self.values[0]), self.history != ReloadedAsFollower);
+        for &file in &files[1..] {
+            fitness.secrets.load(self.secrets(file), self.history != ReloadedAsFollower);
         }
-        if has_reloaded && self.history == Reelected {
+        if self.history == Reelected {
             fitness.secrets.follow();
         }
         fitness
@@ -145,7 +177,8 @@ impl State {
         let rejects_revoked = |node: &usize| self.values[*node] & revoked == 0;
         let is_target = |node: &usize| {
             let has_clients = self.sessions[*node] > self.sessions[0] || self.sessions[0] == 0;
-            let ignored = if has_clients { 0 } else { self.client_values() };
+            let admits_all = self.values[0] & self.client_values() & !self.values[*node] == 0;
+            let ignored = if has_clients || admits_all { 0 } else { self.client_values() };
             self.values[*node] & lacking & !ignored != 0 && rejects_revoked(node)
         };
         let targets = self.decide(&mut nodes, 0, Reason::Misconfiguration);
@@ -153,21 +186,22 @@ impl State {
 
         let chosen = self.decide(&mut nodes, 0, Reason::Departure);
         let best = sound.iter().copied().filter(rejects_revoked).collect::<Vec<_>>();
-        match [best, sound].into_iter().find(|tier| !tier.is_empty()) {
-            Some(expected) => assert_eq!(chosen, expected, "the departure in {self:?}"),
+        match [&best, &sound].into_iter().find(|tier| !tier.is_empty()) {
+            Some(expected) => assert_eq!(&chosen, expected, "the departure in {self:?}"),
             None => assert!(!chosen.is_empty(), "the departure in {self:?}"),
         }
 
-        if targets.is_empty() {
-            return vec![0];
-        }
-        // A target that transfers again could start a cycle.
+        // A target that transfers again could start a cycle. A leader of 0.7.1 can choose other targets than this one, but
+        // only sound ones too, and it transfers leadership only if its own profile has a problem.
         nodes[0].secrets.follow();
+        for &node in &sound {
+            assert!(!nodes[node].profile().has_problem(), "the profile of node {node} in {self:?}");
+        }
         for &target in &targets {
             let next = self.decide(&mut nodes, target, Reason::Misconfiguration);
             assert!(next.is_empty(), "a second transfer by node {target} in {self:?}");
         }
-        targets
+        if targets.is_empty() { vec![0] } else { targets }
     }
 
     /// This state with each node down in turn, or none. Then also with every node unaware of it, or only the leader, or
@@ -181,8 +215,9 @@ impl State {
     }
 
     /// This state with an idle and a busy leader, whose followers have fewer, as many and more sessions in every rotation.
+    /// In the last state, the leader has more than any follower, as behind a load balancer.
     fn with_sessions(self) -> impl Iterator<Item = Self> {
-        [(0, 0), (0, 1), (1, 0), (1, 1), (1, 2)].into_iter().map(move |(leader, shift)| {
+        [(0, 0), (0, 1), (1, 0), (1, 1), (1, 2), (3, 0)].into_iter().map(move |(leader, shift)| {
             let followers = (shift..).map(|count| count % 3).take(self.values.len() - 1);
             Self { sessions: [leader].into_iter().chain(followers).collect(), ..self.clone() }
         })
@@ -212,7 +247,7 @@ fn states(
     combinations(sets, nodes - 1).into_iter().flat_map(move |followers| {
         let mut states = Vec::new();
         for &(previous, current) in reloads {
-            let state = State { previous, ..State::new(labels, [&[current], &followers[..]].concat()) };
+            let state = State::after(labels, &[previous, current], &followers);
             // The history matters only if the reload has changed something.
             let histories = histories.iter().take(if previous == current { 1 } else { histories.len() });
             states.extend(histories.map(|&history| State { history, ..state.clone() }));
@@ -279,13 +314,88 @@ fn the_rule_holds_for_five_nodes_with_two_credentials() {
     }));
 }
 
+/// Every sequence of `count` files. The first one differs from each other set only in the names of the values.
+fn sequences(count: usize) -> Vec<Vec<Values>> {
+    (1..count).fold(vec![vec![0], vec![OLD], vec![BOTH]], |sequences, _| {
+        sequences.iter().flat_map(|files| SETS.map(|next| [&files[..], &[next]].concat())).collect()
+    })
+}
+
+/// These include every stale file, and every way to undo and repeat a change.
+#[test]
+fn the_rule_holds_after_any_three_reloads_on_the_leader() {
+    let after = |files: Vec<Values>| SETS.map(|followers| State::after(&[TENANT], &files, &[followers; 2]));
+    check_all(sequences(4).into_iter().flat_map(after));
+}
+
+#[test]
+#[ignore = "slow: enumerates tens of thousands of states"]
+fn the_rule_holds_after_any_two_reloads_of_the_client_secret_on_the_leader() {
+    let followers = combinations(&SETS, 2);
+    let after =
+        |files: Vec<Values>| followers.iter().map(move |it| State::after(&[CLIENT_SECRET], &files, it));
+    check_all(sequences(3).into_iter().flat_map(after).flat_map(State::with_sessions));
+}
+
+#[test]
+fn a_leader_that_reloads_a_stale_file_transfers_leadership() {
+    for labels in [&[TENANT], &[CLIENT_SECRET], &[CA]] {
+        for files in [&[OLD, BOTH, NEW, OLD][..], &[OLD, NEW, OLD], &[OLD, THIRD, NEW, OLD]] {
+            assert_eq!(State::after(labels, files, &[NEW; 2]).check(), [1, 2], "{labels:?} {files:?}");
+            assert_eq!(State::after(labels, files, &[NEW; 4]).check(), [1, 2, 3, 4], "{labels:?} {files:?}");
+        }
+    }
+}
+
+/// The followers still accept the leaked value, so any transfer would admit it again.
+#[test]
+fn a_leaked_value_stays_revoked_whatever_else_the_leader_undoes() {
+    for labels in [&[TENANT], &[CLIENT_SECRET], &[CA]] {
+        for files in [
+            // The operator replaces the leaked value, undoes that, and replaces it again.
+            &[OLD, NEW, OLD, NEW][..],
+            &[OLD, NEW, OLD, THIRD],
+            &[BOTH, NEW, OLD, NEW],
+            // The operator undoes a later change.
+            &[OLD, NEW, THIRD, NEW],
+            // The older value has never been removed, so the reload does not bring it back.
+            &[NEW, BOTH, NEW],
+        ] {
+            for followers in [[OLD; 2], [BOTH; 2]] {
+                for state in State::after(labels, files, &followers).with_sessions() {
+                    assert_eq!(state.check(), [0], "{state:?}");
+                    assert!(state.node(0).secrets.accepts_revoked(1), "{state:?}");
+                }
+            }
+        }
+    }
+}
+
+#[test]
+fn an_older_value_of_one_credential_does_not_affect_the_revocation_of_another() {
+    let files = [OLD, NEW | OLD << 3, OLD | NEW << 3];
+    for (followers, is_revoked) in [(NEW | NEW << 3, false), (NEW | OLD << 3, true)] {
+        let state = State::after(&[TENANT, CA], &files, &[followers; 2]);
+        assert_eq!(
+            (state.check() == [0], state.node(0).secrets.accepts_revoked(1)),
+            (is_revoked, is_revoked)
+        );
+    }
+}
+
+#[test]
+fn a_value_counts_as_older_if_the_node_has_accepted_it_as_a_follower() {
+    let state = State { history: ReloadedAsFollower, ..State::after(&[TENANT], &[OLD, NEW], &[NEW; 2]) };
+    let mut nodes = [0, 1, 2].map(|node| state.node(node));
+    nodes[0].secrets.follow();
+    nodes[0].secrets.load(state.secrets(OLD), true);
+    assert_eq!(state.decide(&mut nodes, 0, Reason::Misconfiguration), [1, 2]);
+}
+
 /// Each pass of a rotation reloads the nodes in any order, and any node can be the leader or be down. Clients have the
 /// old value during the first pass, and the new one afterwards, even if that pass has missed a minority of the nodes.
 #[test]
 fn no_step_of_a_rotation_locks_out_a_client() {
-    const OLD: Values = 0b01;
-    const NEW: Values = 0b10;
-    const BOTH: Values = OLD | NEW;
     for labels in [&[TENANT], &[CLIENT_SECRET], &[CA]] {
         for nodes in [3, 5] {
             let first = states(labels, nodes, (&[(OLD, OLD), (OLD, BOTH)], &[OLD, BOTH]), &HISTORIES);
@@ -294,9 +404,12 @@ fn no_step_of_a_rotation_locks_out_a_client() {
                 .filter(|state| state.values.iter().filter(|values| **values == BOTH).count() * 2 > nodes);
             let steps = first.map(|it| (it, OLD)).chain(second.chain(missed).map(|it| (it, NEW)));
             for (state, client) in steps {
-                // A client has a session with every node that accepts it.
-                let sessions = state.values.iter().map(|values| u64::from(values & client != 0)).collect();
-                for state in (State { sessions, ..state }).with_outages().filter(|state| state.unaware == 0) {
+                // A client has a session with every node that accepts it. Behind a load balancer, it reaches only the
+                // leader, where its session can predate its current secret.
+                let direct = state.values.iter().map(|values| u64::from(values & client != 0)).collect();
+                let balanced = (0..nodes).map(|node| u64::from(node == 0)).collect();
+                let variants = [direct, balanced].map(|sessions| State { sessions, ..state.clone() });
+                for state in variants.into_iter().flat_map(State::with_outages).filter(|it| it.unaware == 0) {
                     for leader in state.check() {
                         assert_ne!(state.values[leader] & client, 0, "node {leader} in {state:?}");
                     }
@@ -309,7 +422,7 @@ fn no_step_of_a_rotation_locks_out_a_client() {
 #[test]
 fn no_other_misconfiguration_moves_leadership_to_a_member_that_accepts_a_revoked_secret() {
     for (history, expected) in [(ReloadedAsLeader, vec![2]), (ReloadedAsFollower, vec![1, 2])] {
-        let state = State { previous: 0b01, history, ..State::new(&[TENANT], vec![0b10, 0b11, 0b10]) };
+        let state = State { history, ..State::after(&[TENANT], &[OLD, NEW], &[BOTH, NEW]) };
         let mut nodes = [0, 1, 2].map(|node| state.node(node));
         nodes[0].set_port(ClientPort { flags: ["--tls-cert".to_owned()].into(), ..ClientPort::default() });
         assert_eq!(state.decide(&mut nodes, 0, Reason::Misconfiguration), expected, "{history:?}");
