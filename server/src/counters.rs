@@ -52,6 +52,9 @@ pub(crate) struct Counters {
     pub(crate) accepted: Counter,
     /// Connections that authenticated.
     pub(crate) authenticated: Counter,
+    /// Handshakes whose secret or certificate matched no credential. Unlike the error `auth_failed`, this excludes
+    /// timeouts and malformed responses, which health checks and scanners cause.
+    pub(crate) credential_rejections: Counter,
     /// TLS handshakes that failed or timed out.
     pub(crate) tls_failures: Counter,
     /// Those of them that the client ended after its hello, as it does if it rejects the certificate.

@@ -15,6 +15,7 @@ use crate::admin::access::authorize;
 use crate::admin::audit::{MutationLimit, audit};
 use crate::admin::caller::Caller;
 use crate::admin::certificates::certificates;
+use crate::admin::credentials::Listing;
 use crate::admin::lanes::{Lanes, queue, track};
 use crate::admin::limits::limits as limits_of;
 use crate::admin::listener::BoundedListener;
@@ -91,7 +92,7 @@ async fn status(State(admin): State<Admin>) -> Json<Value> {
     let by_secret = shared.credentials.sessions_by_secret();
     let mut warnings = warnings(&degraded, members.as_ref(), &nearly_reached, &certificates, by_secret);
     warnings.extend(admin.member_warnings());
-    warnings.extend(tenants::warnings(&admin));
+    warnings.extend(tenants::warnings(&admin, Listing::ByMember));
     warnings.extend(admin.storage_warnings());
     Json(json!({
         "version": env!("CARGO_PKG_VERSION"),

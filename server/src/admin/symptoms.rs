@@ -1,4 +1,4 @@
-//! Signs that the clients of a healthy server make no progress: long holds and waits, failed waits and failed handshakes.
+//! Signs that the clients of a healthy server make no progress: long holds and waits, failed waits, and rejected connections.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -66,6 +66,7 @@ struct Samples {
     oldest_hold: Option<Hold>,
     acquires: Outcomes,
     handshakes: Outcomes,
+    authentications: Outcomes,
 }
 
 /// The totals of failures and of successes in each second of the window, oldest first.
@@ -95,11 +96,15 @@ impl Symptoms {
     pub(crate) async fn follow(self, published: Published, counters: Arc<Counters>) {
         loop {
             let Report { engine, is_leader, .. } = published.read();
+            // Only the leader's rejections lock clients out.
             if !is_leader {
                 self.samples().handshakes.0.clear();
+                self.samples().authentications.0.clear();
             }
+            let authenticated = counters.authenticated.get();
             self.samples().acquires.push(engine.failed_waits, engine.granted);
-            self.samples().handshakes.push(counters.tls_rejections.get(), counters.authenticated.get());
+            self.samples().handshakes.push(counters.tls_rejections.get(), authenticated);
+            self.samples().authentications.push(counters.credential_rejections.get(), authenticated);
             sleep(Duration::from_secs(1)).await;
         }
     }
@@ -140,6 +145,11 @@ impl Symptoms {
                 "Most TLS handshakes failed in the last 5 minutes: check the certificates and the log";
             warnings.push(warning.to_owned());
         }
+        if self.samples().authentications.are_failing(HANDSHAKES_PERCENT) {
+            let warning =
+                "Most connections failed authentication in the last 5 minutes: check the secrets and the log";
+            warnings.push(warning.to_owned());
+        }
         if let Some(hold) = self.oldest_hold().filter(|it| it.held_seconds > LONG_HOLD_SECS) {
             let (holder, key) = (hold.holder().unwrap_or("An unknown client").escape_debug(), &hold.key);
             warnings.push(format!(
@@ -167,6 +177,9 @@ impl Symptoms {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::counters::Counter;
+
+    type Rejections = fn(&Counters) -> &Counter;
 
     #[test]
     fn only_a_sustained_share_of_failures_counts() {
@@ -207,10 +220,35 @@ mod tests {
         assert!(symptoms.warnings()[0].starts_with(r#"backup@db3[42] has held "k""#));
     }
 
-    #[test]
-    fn failing_handshakes_are_a_warning_of_the_page() {
-        let symptoms = Symptoms::default();
-        (0..40).for_each(|failures| symptoms.samples().handshakes.push(failures, 0));
-        assert!(symptoms.warnings()[0].contains("TLS handshakes"));
+    #[tokio::test(start_paused = true)]
+    async fn a_leader_warns_while_it_rejects_most_connections() {
+        let causes: [(Rejections, _); 2] =
+            [(|it| &it.tls_rejections, "TLS handshakes"), (|it| &it.credential_rejections, "authentication")];
+        for (rejections, text) in causes {
+            // Each second has three rejections and this many successes.
+            for (is_leader, successes, secs, warns) in [
+                (true, 0, 40, true),
+                (true, 1, 40, true),
+                (true, 2, 40, false),
+                (true, 0, 20, false),
+                (false, 0, 40, false),
+            ] {
+                let (symptoms, published) = (Symptoms::default(), Published::default());
+                let counters = Arc::new(Counters::default());
+                published.update(|report| report.is_leader = is_leader);
+                let sampler = tokio::spawn(symptoms.clone().follow(published, Arc::clone(&counters)));
+                for _ in 0..secs {
+                    rejections(&counters).add(3);
+                    counters.authenticated.add(successes);
+                    sleep(Duration::from_secs(1)).await;
+                }
+                let warnings = symptoms.warnings();
+                assert_eq!(warnings.len(), usize::from(warns), "{text} {is_leader} {successes} {secs}");
+                assert!(warnings.iter().all(|warning| warning.contains(text)));
+                sleep(Duration::from_secs(WINDOW_SECS as u64)).await;
+                assert!(symptoms.warnings().is_empty());
+                sampler.abort();
+            }
+        }
     }
 }

@@ -10,7 +10,7 @@ use ticketing_engine::{Engine, PerResource, TenantUsage};
 use tokio::sync::oneshot;
 use tokio::time::sleep;
 
-use crate::admin::credentials;
+use crate::admin::credentials::{self, Listing};
 use crate::admin::state::Admin;
 use crate::client::mailbox::{Inspect, Message};
 use crate::policy::tenant::{RESOURCES, Tenant};
@@ -86,14 +86,12 @@ fn tenant_status(name: &str, tenant: &Tenant) -> TenantStatus {
 }
 
 /// Operator warnings about the credentials and the policy, most urgent first.
-pub(crate) fn warnings(admin: &Admin) -> Vec<String> {
+pub(crate) fn warnings(admin: &Admin, listing: Listing) -> Vec<String> {
     let Some((policy, status)) = admin.shared.credentials.current().policy.zip(status(admin)) else {
-        return credentials::warnings(admin);
+        return credentials::warnings(admin, listing);
     };
-    let mut warnings = credentials::warnings(admin);
-    warnings.extend(
-        status.differing_members.iter().map(|name| format!("Member {name} has a different tenants file")),
-    );
+    let mut warnings = credentials::warnings(admin, listing);
+    warnings.extend(listing.describe(status.differing_members.iter().map(|name| (&**name, "tenants file"))));
     for TenantStatus { name, quotas, .. } in &status.tenants {
         let reached = quotas.iter().filter(|(_, quota)| quota.used >= quota.max.max(1));
         warnings.extend(reached.map(|(resource, _)| format!("Tenant {name} is at its quota max_{resource}")));

@@ -224,6 +224,9 @@ async fn handshake<S: Transport>(
         outcome = authenticate(stream, (domain, node, shared.run), own_address, offered, |response, nonce| current.identify(response, nonce), deadline) => outcome,
         () = reached(&shared.phase, Phase::Ending) => return Err(Rejection::Immediate(Reason::ShuttingDown)),
     };
+    if matches!(outcome, Err(HandshakeError::WrongSecret)) {
+        shared.counters.credential_rejections.add(1);
+    }
     match outcome {
         Ok(_) if *shared.phase.borrow() == Phase::Grace => Err(Rejection::Delayed(Reason::NotActive)),
         // This node is not an active member, or its cluster changed during the handshake.
@@ -239,17 +242,23 @@ async fn handshake<S: Transport>(
                 authenticated.secret.clone(),
                 ClientCertificate::new(stream.peer_certificates()),
             );
-            let access = authenticated.access.insert(access.ok_or(Rejection::Delayed(Reason::AuthFailed))?);
+            let Some(access) = access else {
+                shared.counters.credential_rejections.add(1);
+                return Err(Rejection::Delayed(Reason::AuthFailed));
+            };
+            let access = authenticated.access.insert(access);
             let admit = access.admit(shared, *peer, authenticated.extensions, authenticated.owner_prefix);
             Box::pin(admit).await.then_some(authenticated).ok_or(Rejection::AtQuota)
         }
-        Err(HandshakeError::Invalid) if current.secrets.are_needed() || current.policy.is_some() => {
+        Err(HandshakeError::Invalid | HandshakeError::WrongSecret)
+            if current.secrets.are_needed() || current.policy.is_some() =>
+        {
             Err(Rejection::AuthFailed(
                 RejectionKind::AuthFailed,
                 "client authentication failed: invalid credentials",
             ))
         }
-        Err(HandshakeError::Invalid) => Err(Rejection::AuthFailed(
+        Err(HandshakeError::Invalid | HandshakeError::WrongSecret) => Err(Rejection::AuthFailed(
             RejectionKind::AuthFailed,
             "client authentication failed: this server has no client secret; check that the client sets none",
         )),
@@ -352,6 +361,22 @@ mod tests {
         assert_eq!(start.elapsed(), REFUSAL_DELAY);
         assert_eq!(shared.counters.errors(Reason::AuthFailed).get(), 1);
         assert_eq!(shared.counters.authenticated.get(), 0);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_wrong_secret_counts_as_a_rejected_credential() {
+        for (response, expected) in [(None, 1), (Some(""), 0), (Some("GET / HTTP/1.1\r\n"), 0)] {
+            let (mut client, shared) = client(Phase::Serving).await;
+            if let Some(response) = response {
+                line(&mut client).await;
+                client.write_all(response.as_bytes()).await.unwrap();
+            } else {
+                authenticate_with(&mut client, b"wrong").await;
+            }
+            expect_end(&mut client, "Eauth_failed\n").await;
+            assert_eq!(shared.counters.errors(Reason::AuthFailed).get(), 1);
+            assert_eq!(shared.counters.credential_rejections.get(), expected, "{response:?}");
+        }
     }
 
     #[tokio::test(start_paused = true)]

@@ -31,8 +31,10 @@ pub(crate) struct Authenticated {
 /// The reason why a handshake failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum HandshakeError {
-    /// The response was wrong or too long.
+    /// The response was malformed or too long.
     Invalid,
+    /// The response proves no secret of this server.
+    WrongSecret,
     /// The response did not arrive in time.
     Timeout,
     /// The connection closed.
@@ -76,7 +78,7 @@ pub(crate) async fn authenticate<S: AsyncRead + AsyncWrite + Unpin>(
     };
     let (line, pipelined) = reply.split(end);
     let response = Response::parse(line).map_err(|_| HandshakeError::Invalid)?;
-    let secret = identify(&response, &nonce).ok_or(HandshakeError::Invalid)?;
+    let secret = identify(&response, &nonce).ok_or(HandshakeError::WrongSecret)?;
     let extensions = response.extensions.common(offered);
     let Introduction { name, owner_prefix } = response.introduction;
     let (name, pipelined) = (name.map(Into::into), pipelined.to_vec());
@@ -198,10 +200,11 @@ mod tests {
             |_| [vec![b'x'; 128], b"\n".to_vec()].concat(),
             |_| vec![b'x'; 129],
         ];
-        for reply in replies {
+        let errors = [[HandshakeError::WrongSecret; 3], [HandshakeError::Invalid; 3]].concat();
+        for (reply, expected) in replies.into_iter().zip(errors) {
             let (mut client, nonce, handshake) = greeted().await;
             client.write_all(&reply(&nonce)).await.unwrap();
-            assert_eq!(handshake.await.unwrap().unwrap_err(), HandshakeError::Invalid);
+            assert_eq!(handshake.await.unwrap().unwrap_err(), expected);
         }
     }
 

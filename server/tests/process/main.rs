@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 mod admin;
+mod banner;
 mod certificates;
 mod cluster;
 mod deferrals;

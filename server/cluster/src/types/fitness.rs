@@ -75,6 +75,12 @@ impl Profile {
         self.defects.into_iter().chain(outdated)
     }
 
+    /// Whether one of its [problems](Self::problems) is that it lacks a value of the secret with this label.
+    pub(crate) fn reports_lack(&self, label: &str) -> bool {
+        let lack = describe_lack(label);
+        self.defects.contains(&lack) || self.outdated_credential() == Some(lack)
+    }
+
     pub(crate) fn has_problem(&self) -> bool {
         !self.defects.is_empty() || self.outdated_credential().is_some()
     }

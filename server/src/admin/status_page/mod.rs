@@ -2,6 +2,7 @@
 //!
 //! The page and its events contain keys and client names, so they require [`Caller::check`].
 
+mod banner;
 mod document;
 mod elections;
 mod history;

@@ -14,13 +14,13 @@ use crate::admin::limits::{Limit, limits};
 use crate::admin::members::Members;
 use crate::admin::selection::ReadError;
 use crate::admin::state::Admin;
+use crate::admin::status_page::banner;
 use crate::admin::status_page::elections::Election;
 use crate::admin::status_page::history::{Charts, History, RejectionCount};
 use crate::admin::status_page::warned::warned_members;
 use crate::admin::symptoms::{Hold, Wait};
 use crate::admin::tenants;
 use crate::admin::timestamp::unix_millis;
-use crate::admin::warnings::warnings;
 use crate::driver::Report;
 
 /// The page lists only the newest forced releases of all tenants.
@@ -102,21 +102,13 @@ impl Snapshot {
         let certificates = certificates(&admin.shared);
         let warned_members = warned_members(admin, status.as_ref(), &limits, &certificates);
         let cluster = admin.members(status);
-        let sessions = admin.shared.credentials.sessions_by_secret();
         Self {
             at_ms: unix_millis(SystemTime::now()),
             version: env!("CARGO_PKG_VERSION"),
             uptime_seconds: admin.started.elapsed().as_secs(),
             obstacle: admin.obstacle(),
             decides: report.is_leader,
-            warnings: [
-                warnings(&admin.degraded(), cluster.as_ref(), &limits, &certificates, sessions),
-                admin.member_warnings(),
-                tenants::warnings(admin),
-                admin.storage_warnings(),
-                admin.symptoms.warnings(),
-            ]
-            .concat(),
+            warnings: banner::lines(admin, cluster.as_ref(), &limits, &certificates),
             warned_members,
             has_admin_secret: admin.shared.credentials.current().admin.is_some(),
             cluster,

@@ -42,6 +42,13 @@ impl Cluster {
     pub fn misconfigured_members(&self) -> Vec<String> {
         self.0.misconfigured_members()
     }
+
+    /// Whether [`Cluster::misconfigured_members`] reports a member that lacks a value of the secret with this label.
+    #[must_use]
+    pub fn reports_lack(&self, label: &str) -> bool {
+        self.0.profile().reports_lack(label)
+            || lock(&self.0.fitness).members.values().any(|member| member.profile.reports_lack(label))
+    }
 }
 
 /// Runs until it is dropped.
