@@ -14,7 +14,7 @@ use crate::output::exit::Exit;
 use crate::output::failure::Failure;
 use crate::output::{self, Format};
 use crate::runtime::runtime;
-use crate::supervise::command_lease::CommandLease;
+use crate::supervise::command_lease::{CommandLease, Loss};
 use crate::supervise::interrupt;
 use crate::supervise::lease_plan::LeasePlan;
 use crate::supervise::outcome::CommandOutcome;
@@ -143,8 +143,8 @@ async fn finish(
     let single = lease.held().one().map(|ticket| (ticket.key().to_owned(), ticket.token()));
     let failure = match outcome {
         Ok(CommandOutcome::Exited(code)) if is_hold => {
-            let Err((reason, names)) = lease.finish_hold().await else { return Ok(code) };
-            let message = format!("command exited with {code}, but {names} was lost: {reason}");
+            let Err(Loss { reason, message, names }) = lease.finish_hold().await else { return Ok(code) };
+            let message = format!("command exited with {code}, but {names} was lost: {message}");
             Failure::new(Exit::Lost, message).with_loss_reason(reason)
         }
         Ok(CommandOutcome::Exited(code)) => {
@@ -152,9 +152,9 @@ async fn finish(
             return Ok(code);
         }
         Ok(CommandOutcome::Lost) => {
-            let (reason, names) = lease.finish_terminated().await;
-            Failure::new(Exit::Lost, format!("command terminated: {}", describe_loss(reason, &names)))
-                .with_loss_reason(reason)
+            let loss = lease.finish_terminated().await;
+            Failure::new(Exit::Lost, format!("command terminated: {}", describe_loss(&loss)))
+                .with_loss_reason(loss.reason)
         }
         Ok(CommandOutcome::Alive) => {
             let names = lease.held().names();
@@ -173,15 +173,16 @@ async fn finish(
     })
 }
 
-fn describe_loss(reason: LossReason, names: &str) -> String {
+fn describe_loss(loss: &Loss) -> String {
+    let Loss { reason, ref message, ref names } = *loss;
     let expiring = format!("the lease of {names} was about to expire");
     if matches!(reason, LossReason::NotHeld | LossReason::Revoked) {
-        format!("lost {names}; {reason}")
+        format!("lost {names}; {message}")
     } else if reason == LossReason::TimeLimit {
         format!("{expiring}; the --keep limit was reached")
     } else if reason == LossReason::LeaseExpiring {
         format!("{expiring}; increase --lease, or auto-renew with --keep DURATION")
     } else {
-        format!("{expiring}; {reason}")
+        format!("{expiring}; {message}")
     }
 }

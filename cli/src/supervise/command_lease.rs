@@ -22,6 +22,16 @@ use crate::supervise::lease_plan::LeasePlan;
 /// A renewal that grants less by more than this was shortened by the server. The rest is the client's drift margin.
 const MAX_RENEWAL_SHORTFALL: Duration = Duration::from_millis(1500);
 
+/// The report of lost locks.
+#[derive(Debug)]
+pub(crate) struct Loss {
+    pub(crate) reason: LossReason,
+    /// The client's description of the reason.
+    pub(crate) message: String,
+    /// The affected keys.
+    pub(crate) names: String,
+}
+
 /// Held locks and the schedule of their lease.
 #[derive(Debug)]
 pub(crate) struct CommandLease {
@@ -195,6 +205,10 @@ impl CommandLease {
         }
     }
 
+    fn report(&self, reason: LossReason) -> Loss {
+        Loss { reason, message: self.held.describe_loss(reason), names: self.held.lost_names(reason) }
+    }
+
     /// Announces the termination of the command, with the keys that caused it.
     pub(crate) fn note_termination(&self) {
         let names = self.loss().map_or_else(|| self.held.names(), |reason| self.held.lost_names(reason));
@@ -211,10 +225,8 @@ impl CommandLease {
     pub(crate) async fn finish(self) {
         if let Some(reason) = self.loss() {
             let state = if self.held.remaining().is_zero() { "not held" } else { "about to expire" };
-            output::note(&format!(
-                "{} {state} when the command exited: {reason}",
-                self.held.lost_names(reason)
-            ));
+            let Loss { names, message, .. } = self.report(reason);
+            output::note(&format!("{names} {state} when the command exited: {message}"));
             return self.let_expire();
         }
         if let Err(error) = self.release().await {
@@ -223,20 +235,22 @@ impl CommandLease {
     }
 
     /// Like [`finish`](Self::finish), but returns a loss and its keys, including one that only the server knows of.
-    pub(crate) async fn finish_hold(self) -> Result<(), (LossReason, String)> {
+    pub(crate) async fn finish_hold(self) -> Result<(), Loss> {
         // The grace period may have started since the last check.
-        self.loss();
+        let known = self.loss().map(|reason| self.report(reason));
         self.release().await.map_err(|error| {
             let keys = std::iter::once(&error).chain(error.others()).filter_map(TicketError::key);
-            (error.loss_reason().unwrap_or(LossReason::NotHeld), format_keys(keys))
+            let reason = error.loss_reason().unwrap_or(LossReason::NotHeld);
+            let message =
+                known.filter(|it| it.reason == reason).map_or_else(|| reason.to_string(), |it| it.message);
+            Loss { reason, message, names: format_keys(keys) }
         })
     }
 
     /// Returns the loss for which the command was terminated, and its keys. The leases are left to expire, because work
     /// that the command started elsewhere may still be stopping, and the server may be unreachable.
-    pub(crate) async fn finish_terminated(self) -> (LossReason, String) {
-        let reason = self.loss_with(Duration::ZERO).unwrap_or(LossReason::NotHeld);
-        let own_report = (reason, self.held.lost_names(reason));
+    pub(crate) async fn finish_terminated(self) -> Loss {
+        let own_report = self.report(self.loss_with(Duration::ZERO).unwrap_or(LossReason::NotHeld));
         if self.plan.is_hold {
             return self.finish_hold().await.err().unwrap_or(own_report);
         }

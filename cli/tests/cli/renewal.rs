@@ -78,16 +78,19 @@ fn guard_enforces_the_renewed_lease_while_ticketing_is_stopped() {
 
 #[test]
 fn command_is_terminated_when_the_server_dies() {
-    let server = Server::start(&[]);
-    let dir = tempfile::tempdir().unwrap();
-    let mut command = ticketing(&server);
-    command.current_dir(&dir).args(["lock", "k", "--keep", "1h", "--lease", "3", "--"]);
-    command.args(["sh", "-c", "echo > started; sleep 600"]);
-    let running = command.start();
-    first_line(&dir.path().join("started"));
-    drop(server);
-    let run = running.finish().expect(106);
-    assert!(run.stderr.contains("no renewal was confirmed"), "{run:?}");
+    for subcommand in ["lock k --keep 1h", "hold k", "elect k --value v"] {
+        let server = Server::start(&[]);
+        let dir = tempfile::tempdir().unwrap();
+        let mut command = ticketing(&server);
+        command.current_dir(&dir).args(subcommand.split(' ')).args(["--lease", "3", "--"]);
+        command.args(["sh", "-c", "echo > started; sleep 600"]);
+        let running = command.start();
+        first_line(&dir.path().join("started"));
+        let cause = format!("no renewal was confirmed in time; last connection error: {}", server.addr());
+        drop(server);
+        let run = running.finish().expect(106);
+        assert!(run.stderr.contains(&cause), "{run:?}");
+    }
 }
 
 #[test]

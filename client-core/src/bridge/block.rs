@@ -179,7 +179,8 @@ impl Block {
         let reason = loss.map_or(LossReason::Closed, |loss| loss.reason);
         let name = if locks.len() == self.locks().len() { name } else { describe(&locks) };
         let cause = if loss.is_some() { " was lost, and" } else { ":" };
-        let message = Message::from(name + cause + " its block was cancelled: ").append(&reason.message());
+        let message =
+            Message::from(name + cause + " its block was cancelled: ").append(&self.explain(reason));
         ErrorInfo::of_ticket(ErrorKind::NotHeld, message, locks.first(), !self.is_set(), Some(reason))
     }
 

@@ -316,6 +316,11 @@ impl Handle {
         Some(self.0.locks.get()?.holder().acquisition.read(query))
     }
 
+    /// The part of a message that explains a loss.
+    pub(super) fn explain(&self, reason: LossReason) -> Message {
+        self.holder().map_or_else(|_| reason.message(), |holder| holder.explain(reason).message())
+    }
+
     pub(super) fn owned(&self) -> Result<&Locks, ErrorInfo> {
         if self.is_owned() { self.local() } else { Err(self.not_ended(NotEnded::NotOwned)) }
     }
@@ -338,7 +343,7 @@ impl Handle {
             Some(Some(loss)) if loss.reason == LossReason::LeaseExpiring => {
                 (Message::new(" was lost: its lease was left to expire"), Some(loss))
             }
-            Some(Some(loss)) => (Message::new(" was lost: ").append(&loss.reason.message()), Some(loss)),
+            Some(Some(loss)) => (Message::new(" was lost: ").append(&self.explain(loss.reason)), Some(loss)),
         };
         let locks = affected(self.locks(), self.holder().ok().zip(loss));
         error(&locks, ErrorKind::NotHeld, &suffix, loss.map(|loss| loss.reason))
@@ -391,7 +396,7 @@ impl Monitor {
         let (suffix, loss) = match kept.signal()? {
             Signal::Released => return None,
             Signal::Lost(loss) if loss.reason != LossReason::Closed => {
-                (Message::new(" was lost: ").append(&loss.reason.message()), Some(loss))
+                (Message::new(" was lost: ").append(&kept.holder.explain(loss.reason).message()), Some(loss))
             }
             Signal::Lost(_) if kept.shared().is_closing() => {
                 (Message::new(" was lost: the client was closed"), None)

@@ -461,7 +461,7 @@ impl Drop for Completion {
             IfClosed::Succeed => Ok(Output::Done),
             IfClosed::Lose(holder) => {
                 let known = holder.report(holder.acquisition.read(Lifecycle::outcome));
-                done(known.and(Err(holder.error(Cause::Lost(LossReason::Closed), 0))))
+                done(known.and(Err(holder.error(Cause::Lost(LossReason::Closed.into()), 0))))
             }
             IfClosed::Report(monitor) => Ok(monitor.loss().map_or(Output::Done, Output::Lost)),
         });

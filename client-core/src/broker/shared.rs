@@ -115,6 +115,12 @@ impl Shared {
         Moment { time: self.now(), is_closing: self.is_closing(), is_credential_rejected }
     }
 
+    /// Why the client has no session for its requests. `None` if it has one, because any error is then unrelated.
+    pub(crate) fn connection_error(&self) -> Option<Arc<At<ConnectionError>>> {
+        let route = self.directory.route();
+        route.error.clone().filter(|_| route.handles.is_empty())
+    }
+
     /// The time remaining until `until`.
     pub(crate) fn left(&self, until: u64) -> Duration {
         Duration::from_nanos(until.saturating_sub(self.now()))

@@ -1,5 +1,6 @@
 //! Connects the state of held locks to their client's clock. Tickets, signals and blocks are views of a [`Holder`].
 
+use std::iter::{once, repeat_with};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,6 +9,7 @@ use crate::operation::error::{Cause, TicketError};
 use crate::state::acquisition::{Acquisition, Lock};
 use crate::state::lifecycle::{Lifecycle, Loss, Moment, ReleaseStep, Rules};
 use crate::system::threads::yield_now;
+use crate::types::loss_reason::{LossCause, LossReason};
 
 /// How often to recheck the clock. Timers stop during suspend, but the lease keeps running.
 pub(crate) const CLOCK_CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -30,7 +32,12 @@ impl Holder {
     /// Applies an event at the current time.
     pub(crate) fn update<T>(&self, event: impl FnOnce(&mut Lifecycle, Moment) -> T) -> T {
         let now = self.shared.moment();
-        self.acquisition.update(|lifecycle| event(lifecycle, now))
+        self.acquisition.update_with(|lifecycle| event(lifecycle, now), || self.shared.connection_error())
+    }
+
+    /// See [`Acquisition::explain`].
+    pub(crate) fn explain(&self, reason: LossReason) -> LossCause {
+        self.acquisition.explain(reason, || self.shared.connection_error())
     }
 
     /// Reads the state, after firing the signals that are due.
@@ -83,12 +90,10 @@ impl Holder {
     /// Fails with a loss, for each lock that it affects.
     pub(crate) fn report(&self, loss: Option<Loss>) -> Result<(), TicketError> {
         let Some(loss) = loss else { return Ok(()) };
-        TicketError::merge(
-            self.acquisition
-                .affected(loss)
-                .into_iter()
-                .map(|lock| Err(self.error(Cause::Lost(loss.reason), lock))),
-        )
+        // The message joins those of all locks, so only the first has the details.
+        let causes = once(self.explain(loss.reason)).chain(repeat_with(|| loss.reason.into()));
+        let locks = self.acquisition.affected(loss).into_iter().zip(causes);
+        TicketError::merge(locks.map(|(lock, cause)| Err(self.error(Cause::Lost(cause), lock))))
     }
 }
 

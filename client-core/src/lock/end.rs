@@ -64,7 +64,7 @@ impl Holder {
         self.acquisition.update(|lifecycle| lifecycle.reveal_loss(lock));
         self.acquisition.recorder.get().inspect(|recorder| recorder.was_lost(LossReason::NotHeld));
         Some(if self.acquisition.rules.is_hold {
-            self.error(Cause::Lost(LossReason::NotHeld), lock)
+            self.error(Cause::Lost(LossReason::NotHeld.into()), lock)
         } else {
             error
         })
@@ -121,8 +121,8 @@ impl<'a> PendingEnd<'a> {
     ) -> Result<Self, NotEnded> {
         let (Holder { shared, acquisition }, now) = (&*holder, holder.shared.moment());
         // Counted under the mutex, so a close that finds the locks ended also waits for their release.
-        let step =
-            acquisition.update(|it| event(it, now).inspect(|_| shared.quotas.add(QuotaClass::Ending)))?;
+        let end = |it: &mut Lifecycle| event(it, now).inspect(|_| shared.quotas.add(QuotaClass::Ending));
+        let step = acquisition.update_with(end, || shared.connection_error())?;
         // A close waits for a confirmation as it does for a block.
         if step != EndStep::Confirm {
             shared.held.remove(acquisition, now);

@@ -158,7 +158,17 @@ impl Locks {
     #[doc(hidden)]
     #[must_use]
     pub fn give_up(&self, reason: Option<LossReason>) -> Option<LossReason> {
-        self.holder().acquisition.update(|lifecycle| lifecycle.give_up(reason))
+        let first = self.holder().acquisition.update(|lifecycle| lifecycle.give_up(reason));
+        // The connection error is recorded now, because the client can reconnect while the work stops.
+        first.inspect(|&reason| drop(self.holder().explain(reason)))
+    }
+
+    /// The message of a loss of these locks, with the connection error that has caused it. For the CLI; not part of the
+    /// stable API.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn describe_loss(&self, reason: LossReason) -> String {
+        self.holder().explain(reason).message().to_string()
     }
 
     /// Whether the server offers deferred releases. For the CLI; not part of the stable API.

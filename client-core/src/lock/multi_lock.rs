@@ -309,7 +309,7 @@ impl Tickets {
             let Lease { holder: single, .. } = std::mem::replace(&mut ticket.lease, lease);
             drop(single.end(EndKind::Detach));
             if let Some(loss) = single.acquisition.read(Lifecycle::loss) {
-                holder.acquisition.update(|lifecycle| lifecycle.lose(ticket.lease.index, loss.reason));
+                holder.update(|lifecycle, _| lifecycle.lose(ticket.lease.index, loss.reason));
             }
         }
         Some(Self(tickets))

@@ -408,7 +408,10 @@ pub(crate) fn enter(tickets: &[Ticket], nesting: Nesting) -> Result<(), TicketEr
 pub(crate) fn start_error(tickets: &[Ticket], error: StartError) -> TicketError {
     let (cause, lock) = match error {
         StartError::Closed => (Cause::Closed, 0),
-        StartError::Lost(lock, reason) => (Cause::LostUnused(reason), lock),
+        StartError::Lost(lock, reason) => {
+            let cause = tickets.first().map_or_else(|| reason.into(), |first| first.holder().explain(reason));
+            (Cause::LostUnused(cause), lock)
+        }
         StartError::InsufficientLease { lock, left, wanted } => (insufficient_lease(left, wanted), lock),
     };
     match tickets.get(lock).or(tickets.first()) {

@@ -16,7 +16,7 @@ use crate::operation::input::{AcquireParams, Invalid, secs};
 use crate::state::quota::{Permit, QuotaClass};
 use crate::types::connection_error::{At, ConnectionError, chain, domain_text};
 use crate::types::error_kind::{ErrorKind, with_error_kinds};
-use crate::types::loss_reason::LossReason;
+use crate::types::loss_reason::{LossCause, LossReason};
 use crate::types::message::{MAX_NAMED_LOCKS, Message};
 
 /// The error returned by all client operations.
@@ -144,14 +144,14 @@ pub(crate) enum Cause {
         }
     )]
     InsufficientLease { left: Duration, wanted: Duration },
-    #[error("the grant was lost before its block could start: {0}")]
-    LostUnused(LossReason),
+    #[error("the grant was lost before its block could start: {}", .0.message())]
+    LostUnused(LossCause),
     #[error("the event loop was blocked from the grant to the end of the wait; the lock was released unused")]
     ReaderStalled,
     #[error("not held under this token: the lease expired or the lock was already released")]
     NotHeld,
-    #[error("{}", lost(*.0))]
-    Lost(LossReason),
+    #[error("{}", lost(.0))]
+    Lost(LossCause),
     #[error("its block was cancelled: {}", LossReason::Closed)]
     Stopped,
     #[error("the grant belongs to fencing domain {expected}, but the server has {}", domain_text(*.found))]
@@ -238,13 +238,13 @@ pub(crate) enum Cause {
     UpgradeUnfinished,
 }
 
-fn lost(reason: LossReason) -> Message {
+fn lost(cause: &LossCause) -> Message {
     let start = Message::new("lost before the critical section ended: ");
     // A stop request is not a loss, so that leaves one cause.
-    if reason == LossReason::Closed {
+    if cause.reason == LossReason::Closed {
         return start.template("the client was closed, and its `drain_timeout` has elapsed");
     }
-    start.append(&reason.message())
+    start.append(&cause.message())
 }
 
 fn at_capacity(limit: usize) -> Message {
@@ -410,8 +410,8 @@ impl TicketError {
     /// [`Ticket::exit`](crate::Ticket::exit).
     #[must_use]
     pub const fn loss_reason(&self) -> Option<LossReason> {
-        if let Cause::Lost(reason) = self.0.cause {
-            Some(reason)
+        if let Cause::Lost(cause) = &self.0.cause {
+            Some(cause.reason)
         } else if matches!(self.0.cause, Cause::Stopped) {
             Some(LossReason::Closed)
         } else {
@@ -503,8 +503,8 @@ impl TicketError {
             start.append(message)
         } else if let Cause::ClientCapacity(limit) = self.0.cause {
             start.append(&at_capacity(limit))
-        } else if let Cause::Lost(reason) = self.0.cause {
-            start.append(&lost(reason))
+        } else if let Cause::Lost(cause) = &self.0.cause {
+            start.append(&lost(cause))
         } else {
             start.text(&self.0.cause)
         };

@@ -11,6 +11,8 @@ use tokio::sync::futures::Notified;
 use crate::state::lifecycle::{Lifecycle, Loss, Moment, PerLock, Rules};
 use crate::system::mutex::Mutex;
 use crate::telemetry::HoldRecorder;
+use crate::types::connection_error::{At, ConnectionError, chain};
+use crate::types::loss_reason::{LossCause, LossReason};
 
 /// A renewal, a stop signal and a loss signal. A holder that waits repeatedly must not grow the list.
 const MAX_DEFERRED: usize = 3;
@@ -36,6 +38,8 @@ pub(crate) struct Acquisition {
     state: Mutex<State>,
     /// Created by the first waiter. Most locks never have one, and a notification takes another mutex.
     changed: OnceLock<Notify>,
+    /// Set when the locks are lost for lack of a renewal. The client can reconnect or close before the loss is reported.
+    connection_error: OnceLock<Option<Arc<At<ConnectionError>>>>,
 }
 
 struct State {
@@ -62,7 +66,15 @@ impl Acquisition {
             is_loss_logged: false,
         });
         let entry = [usize::MAX; 2].map(AtomicUsize::new);
-        Arc::new(Self { locks, rules, entry, recorder: OnceLock::new(), state, changed: OnceLock::new() })
+        Arc::new(Self {
+            locks,
+            rules,
+            entry,
+            recorder: OnceLock::new(),
+            state,
+            changed: OnceLock::new(),
+            connection_error: OnceLock::new(),
+        })
     }
 
     pub(crate) fn read<T>(&self, query: impl FnOnce(&Lifecycle) -> T) -> T {
@@ -71,6 +83,15 @@ impl Acquisition {
 
     /// Applies an event. Any progress starts the deferred jobs, so deferral delays no signal.
     pub(crate) fn update<T>(&self, event: impl FnOnce(&mut Lifecycle) -> T) -> T {
+        self.update_with(event, || None)
+    }
+
+    /// Like [`update`](Self::update), for an event that can find a renewal overdue; see [`explain`](Self::explain).
+    pub(crate) fn update_with<T>(
+        &self,
+        event: impl FnOnce(&mut Lifecycle) -> T,
+        connection_error: impl FnOnce() -> Option<Arc<At<ConnectionError>>>,
+    ) -> T {
         let mut state = self.state.lock();
         let (before, had_block) = (state.lifecycle.progress(), state.lifecycle.has_block());
         let result = event(&mut state.lifecycle);
@@ -82,6 +103,7 @@ impl Acquisition {
             let to_log = loss.filter(|_| had_block && !std::mem::replace(&mut state.is_loss_logged, true));
             let deferred = state.deferred.take();
             drop(state);
+            let cause = loss.map(|loss| self.explain(loss.reason, connection_error));
             if let (Some(recorder), Some(loss)) = (self.recorder.get(), loss) {
                 recorder.lost(loss.reason);
             }
@@ -89,17 +111,30 @@ impl Acquisition {
             if let Some(jobs) = deferred.filter(|jobs| !jobs.is_empty()) {
                 jobs.into_iter().for_each(|job| job());
             }
-            if let Some(loss) = to_log {
-                self.log_loss(loss);
+            if let Some((loss, cause)) = to_log.zip(cause) {
+                self.log_loss(loss, &cause);
             }
         }
         result
     }
 
+    /// The cause of a loss. Only the first call for an unconfirmed renewal queries the client's `connection_error`, so
+    /// that all reports of the loss agree.
+    pub(crate) fn explain(
+        &self,
+        reason: LossReason,
+        connection_error: impl FnOnce() -> Option<Arc<At<ConnectionError>>>,
+    ) -> LossCause {
+        if !reason.is_unconfirmed_renewal() {
+            return reason.into();
+        }
+        LossCause { reason, connection_error: self.connection_error.get_or_init(connection_error).clone() }
+    }
+
     /// The end of a block also reports its loss, but the process may be killed before then. This writes a single line
     /// for all keys, because a set can have hundreds.
     #[cold]
-    fn log_loss(&self, loss: Loss) {
+    fn log_loss(&self, loss: Loss, cause: &LossCause) {
         let affected = self.affected(loss);
         let mut locks = affected.iter().filter_map(|&lock| self.locks.get(lock));
         let Some(Lock { key, token }) = locks.next() else { return };
@@ -109,6 +144,7 @@ impl Acquisition {
             token,
             reason = loss.reason.as_str(),
             other_keys = (!others.is_empty()).then_some(others.as_str()),
+            connection_error = cause.connection_error.as_deref().map(|error| chain(error)),
             "lock was lost while its block was running"
         );
     }

@@ -1,7 +1,9 @@
 //! Why a lock was lost.
 
 use std::fmt;
+use std::sync::Arc;
 
+use crate::types::connection_error::{At, ConnectionError, chain};
 use crate::types::message::Message;
 
 /// Declares each reason with its name and its message.
@@ -67,5 +69,36 @@ loss_reasons! {
 impl fmt::Display for LossReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.message().fmt(f)
+    }
+}
+
+impl LossReason {
+    /// Whether failed connections can cause a loss with this reason.
+    pub(crate) const fn is_unconfirmed_renewal(self) -> bool {
+        matches!(self, Self::RenewalUnconfirmed | Self::CredentialRejected)
+    }
+}
+
+/// The reason of a loss, with the details that only its message has.
+#[derive(Debug)]
+pub(crate) struct LossCause {
+    pub(crate) reason: LossReason,
+    /// Why the client had no session on which to renew the lease.
+    pub(crate) connection_error: Option<Arc<At<ConnectionError>>>,
+}
+
+impl LossCause {
+    pub(crate) fn message(&self) -> Message {
+        let message = self.reason.message();
+        match &self.connection_error {
+            Some(error) => message.text("; last connection error: ").text(chain(error.as_ref())),
+            None => message,
+        }
+    }
+}
+
+impl From<LossReason> for LossCause {
+    fn from(reason: LossReason) -> Self {
+        Self { reason, connection_error: None }
     }
 }

@@ -5,7 +5,7 @@ use std::fmt::Debug;
 use std::sync::mpsc::{Receiver, Sender, channel};
 
 use futures_util::future::join_all;
-use ticketing::{Block, HoldOptions};
+use ticketing::{Block, HoldOptions, LossReason};
 use ticketing_protocol::frame::Response;
 use ticketing_protocol::handshake::Domain;
 use tokio::time::{sleep, timeout};
@@ -88,10 +88,72 @@ async fn the_loss_of_a_block_that_never_polls_is_logged_once_when_it_is_declared
             None => sleep(secs(27)).await,
         }
         sleep(secs(1)).await;
-        assert_eq!(losses(&log), [expected], "before the lease expires");
+        // The connection error starts with an address, and depends on which attempt has failed last.
+        let without_error = |line: String| {
+            line.split(' ').take_while(|word| !word.contains(':')).collect::<Vec<_>>().join(" ")
+        };
+        let logged: Vec<_> = losses(&log).into_iter().map(without_error).collect();
+        assert_eq!(logged, [expected], "before the lease expires");
         guard.unwrap().release().await.unwrap_err();
         broker.close().await;
         assert_eq!(losses(&log), [""; 0]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_loss_names_the_connection_error_that_has_prevented_the_renewal() {
+    const CAUSE: &str = "no renewal was confirmed in time; last connection error: ";
+    let (log, _capture) = capture_warnings();
+    for is_closed_first in [false, true] {
+        let server = Scripted::listen();
+        let broker = connect([&server.address, UNREACHABLE]);
+        let mut peer = server.accept(&Intro::complete(&server.address)).await;
+        let grant = async {
+            let owner = peer.next_acquire().await;
+            peer.grant(owner, 7, 30_000, "k").await;
+        };
+        let (guard, ()) = tokio::join!(broker.hold_guard("k"), grant);
+        let guard = guard.unwrap();
+        drop((peer, server));
+        assert!(guard.monitor().lost().await);
+        // The message describes the time of the loss, whatever happens to the connections afterwards.
+        if is_closed_first {
+            broker.close().await;
+        }
+        let error = guard.release().await.unwrap_err();
+        assert_eq!(error.loss_reason(), Some(LossReason::RenewalUnconfirmed));
+        let message = error.to_string();
+        let (_, connection_error) = message.split_once(CAUSE).expect(&message);
+        assert!(connection_error.contains("cannot connect") && error.source().is_none(), "{message}");
+        assert!(matches!(&losses(&log)[..], [line] if line.contains(connection_error)));
+    }
+}
+
+/// The other address has failed all along, but that is not why the lock is lost.
+#[tokio::test(start_paused = true)]
+async fn a_loss_with_another_cause_names_no_connection_error() {
+    for reason in [LossReason::RenewalUnconfirmed, LossReason::TimeLimit, LossReason::Revoked] {
+        let server = Scripted::listen();
+        let broker = connect([&server.address, UNREACHABLE]);
+        let mut peer = server.accept(&Intro::complete(&server.address)).await;
+        let grant = async {
+            let owner = peer.next_acquire().await;
+            peer.grant(owner, 7, 3000, "k").await;
+        };
+        let (ticket, ()) = tokio::join!(broker.acquire("k", secs(5), secs(3)), grant);
+        let ticket = ticket.unwrap();
+        let section = ticket.enter().unwrap();
+        ticket.keep(secs(if reason == LossReason::TimeLimit { 1 } else { 3600 })).unwrap();
+        if reason == LossReason::Revoked {
+            peer.send(Response::Revoked { token: 7 }).await;
+        }
+        // Only the unconfirmed renewal has a session with the leader, which does not respond.
+        let _open = (reason == LossReason::RenewalUnconfirmed).then_some((peer, server));
+        assert!(section.lost().await);
+        sleep(secs(3)).await;
+        let error = ticket.exit().await.unwrap_err();
+        assert_eq!(error.loss_reason(), Some(reason));
+        assert!(error.to_string().ends_with(&reason.to_string()), "{error}");
     }
 }
 
