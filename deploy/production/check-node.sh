@@ -10,7 +10,7 @@ export LC_ALL=C
 config=/etc/ticketing/cluster.toml
 
 # These warnings describe the load or the calendar, or are part of a rotation. Every other one fails the check.
-tolerated='is slow to respond|is at its quota|the limit of --| expires (with)?in |Sessions that use the first of two'
+tolerated='is slow to respond$|is at its quota|the limit of --| expires (with)?in |Sessions that use the first of two'
 
 differing_files() {
     local sum name

@@ -46,11 +46,16 @@ pub(crate) fn warnings(
     degraded.chain(members).chain(certificates).chain(limits).chain(secrets).collect()
 }
 
-fn member_warnings(members: &[Member]) -> Vec<String> {
-    // The leader measures each member through its own host, so a fault there makes all of them look slow. A single
-    // slow member does not show which end is at fault.
+/// The leader, if every other member is slow. It measures each member through its own host, so a fault there makes all
+/// of them look slow. A single slow member does not show which end is at fault.
+pub(crate) fn suspected_leader(members: &[Member]) -> Option<&Member> {
     let slow = members.iter().filter(|member| member.health == Health::Slow).count();
-    if slow > 1 && members.iter().all(|member| matches!(member.health, Health::Leader | Health::Slow)) {
+    let leader = members.iter().find(|member| member.health == Health::Leader);
+    leader.filter(|_| slow > 1 && slow + 1 == members.len())
+}
+
+fn member_warnings(members: &[Member]) -> Vec<String> {
+    if suspected_leader(members).is_some() {
         return vec![ALL_OTHERS_SLOW.to_owned()];
     }
     let warning = |member: &Member| {

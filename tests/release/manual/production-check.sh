@@ -28,8 +28,8 @@ test_check_warnings() {
     local warning
     deploy_stand_ins
     step "check.sh: prints a warning of slow members, and succeeds"
-    for warning in "Member b is slow to respond" "Every other member is slow to respond, so the cause is probably the \
-network or the host of this leader. Consider \`ticketing-server transfer\`."; do
+    for warning in "Member b is slow to respond" "The leader's own host or network is probably at fault, so consider \
+\`ticketing-server transfer\`: every other member is slow to respond"; do
         echo "$warning" >"$work/warnings"
         check_cluster | grep -xF "  warning: $warning" || fail "not tolerated: $warning"
     done

@@ -21,6 +21,7 @@ use crate::admin::status_page::warned::warned_members;
 use crate::admin::symptoms::{Hold, Wait};
 use crate::admin::tenants;
 use crate::admin::timestamp::unix_millis;
+use crate::admin::warnings::suspected_leader;
 use crate::driver::Report;
 
 /// The page lists only the newest forced releases of all tenants.
@@ -100,8 +101,10 @@ impl Snapshot {
     ) -> Self {
         let limits = limits(admin, report, locks.longest_queue());
         let certificates = certificates(&admin.shared);
-        let warned_members = warned_members(admin, status.as_ref(), &limits, &certificates);
+        let mut warned_members = warned_members(admin, status.as_ref(), &limits, &certificates);
         let cluster = admin.members(status);
+        let suspect = cluster.as_ref().and_then(|it| suspected_leader(&it.members));
+        warned_members.extend(suspect.map(|leader| leader.slot.clone()));
         Self {
             at_ms: unix_millis(SystemTime::now()),
             version: env!("CARGO_PKG_VERSION"),
