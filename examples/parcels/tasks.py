@@ -24,8 +24,12 @@ class LockUnavailable(Exception):
     """The lock was not granted or was lost, and a later attempt may succeed."""
 
 
+#: PostgreSQL has closed the connection, for example after a pause, and has rolled the transaction back.
+DISCONNECTED = psycopg.OperationalError, psycopg.errors.IdleInTransactionSessionTimeout
+
+
 # StaleToken: the lock has had a newer holder, so the retry finds its label.
-@app.task(autoretry_for=(LockUnavailable, fencing.StaleToken), max_retries=None, retry_backoff=True)
+@app.task(autoretry_for=(LockUnavailable, fencing.StaleToken, *DISCONNECTED), max_retries=None, retry_backoff=True)
 def buy_label(order: int) -> None:
     try:
         buy_once(order)

@@ -93,6 +93,23 @@ def test_read_waits_for_the_commit_of_an_earlier_holder(example: Example, queue:
     assert "paid the carrier" not in worker.output()
 
 
+def test_task_is_retried_after_the_database_has_ended_its_transaction(example: Example, queue: Queue) -> None:
+    directory = example.with_short_lease("tasks.py", "timeout=5s", "timeout=1s")
+    tasks, guard = directory / "tasks.py", "fencing.guard(connection, ticket)\n"
+    pause = "            while not os.path.exists('resumed'): time.sleep(0.05)\n"
+    tasks.write_text(tasks.read_text().replace(guard, guard + pause, 1))
+    worker = queue.worker(directory)
+    queue.deliver(7)
+    paused = "SELECT FROM pg_stat_activity WHERE datname = current_database() AND state = 'idle in transaction'"
+    with psycopg.connect(example.database.url, autocommit=True) as observer:
+        eventually(lambda: observer.execute(paused).rowcount > 0)
+        eventually(lambda: observer.execute(paused).rowcount == 0)
+    (directory / "resumed").touch()
+    assert worker.find("(Retry in|raised unexpected)") == ["Retry in"]
+    worker.find("succeeded")
+    assert labels(example) == 1
+
+
 def test_transient_error_is_retried(example: Example, queue: Queue) -> None:
     example.server.stop()
     worker = queue.worker(example.with_short_lease("tasks.py", "wait=60", "wait=1"))
