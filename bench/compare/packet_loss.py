@@ -6,7 +6,6 @@ import contextlib
 import dataclasses
 import os
 import subprocess
-import sys
 import tempfile
 import time
 from dataclasses import dataclass
@@ -22,10 +21,10 @@ from report import Column, Row, Table
 WAITERS = 6
 
 #: For each system: its client in the Go worker, and the minimum retransmission timeout that the sysctl sets, in ms.
-#: Ticketing leaves any value but the default alone, so 196 ms emulates a kernel without `TCP_RTO_MIN_US`.
+#: Ticketing leaves any value but the default alone, so 190 ms emulates a kernel without `TCP_RTO_MIN_US`.
 SYSTEMS = {
     "Ticketing": ("ticketing", None),
-    "Ticketing, 196 ms timeout": ("ticketing", 196),
+    "Ticketing, 190 ms timeout": ("ticketing", 190),
     "etcd": ("etcd", None),
     "etcd, 40 ms timeout": ("etcd", 40),
 }
@@ -46,10 +45,13 @@ class Run:
     def __str__(self) -> str:
         return f"{self.system}: {self.percent}% loss"
 
+    @property
+    def is_long(self) -> bool:
+        return SECS[self.percent] > 30
+
     def row(self) -> Row:
-        secs = SECS[self.percent]
-        columns = (RATE, STALL, *LOSSES) if secs > 30 else (RATE, STALL)
-        table = Table(f"Packet loss on the leader's host, for {secs} s", "Fencing token", columns, (RATE, STALL))
+        columns = (RATE, STALL, *LOSSES) if self.is_long else (RATE, STALL)
+        table = Table(f"Packet loss on the leader's host, for {SECS[self.percent]} s", "Fencing token", columns, (RATE, STALL))
         return Row(table, f"{self.percent}% loss", self.system, WAITERS, "yes")
 
     def missing(self) -> str | None:
@@ -63,11 +65,8 @@ class Run:
         }
         return next((need for need, is_met in needs.items() if not is_met), None)
 
-    def measure(self, is_quick: bool) -> results.Sample | None:
-        """Runs on new hosts. Returns `None` if a prerequisite is missing."""
-        if need := self.missing():
-            print(f"skipping {self}: requires {need}", file=sys.stderr)
-            return None
+    def measure(self, is_quick: bool) -> results.Sample:
+        """Runs on new hosts."""
         client, rto_min_ms = SYSTEMS[self.system]
         with contextlib.ExitStack() as stack:
             root = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="ticketing-compare-")))
@@ -82,6 +81,8 @@ class Run:
                 addresses[f"{hosts[number].ip}:{port}"] = hosts[number]
 
             command = [*clients.WORKERS["Go"], client, ",".join(addresses), f"--trace={root / 'trace'}"]
+            # Requests through a follower take longer, but a client that is pinned cannot follow a new leader.
+            command += [] if self.is_long else ["--pin"]
             with application.entered():
                 worker = stack.enter_context(subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True))
             stack.callback(worker.kill)

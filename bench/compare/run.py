@@ -100,13 +100,16 @@ def prepare(runs: list[Run], arguments: argparse.Namespace) -> Iterator[dict[Run
         print(f"skipping {language} clients: install {clients.TOOLCHAINS[language]}, and run cargo xtask compare", file=sys.stderr)
     contenders = [each for each in contenders if each.language in clients.WORKERS]
     batches = [run for run in runs if isinstance(run, batch_sale.Run)]
+    missing = {run: run.missing() for run in runs if isinstance(run, packet_loss.Run)}
+    for need in sorted(set(filter(None, missing.values()))):
+        print(f"skipping the runs that require {need}", file=sys.stderr)
     sizes = [f"--tasks={arguments.tasks}", f"--keys={arguments.keys}", f"--secs={arguments.secs}"]
     with servers.start([batch_sale.DATABASE] if batches else sorted({each.system for each in contenders})) as addresses:
         yield {
             **{run: partial(run.measure, addresses[run.system], sizes) for run in contenders if run.system in addresses},
             **{run: partial(batch_sale.measure, run, addresses[batch_sale.DATABASE], arguments.quick) for run in batches if addresses},
             **{run: partial(sale.measure, run, arguments.quick) for run in runs if isinstance(run, sale.Run)},
-            **{run: partial(run.measure, arguments.quick) for run in runs if isinstance(run, packet_loss.Run)},
+            **{run: partial(run.measure, arguments.quick) for run, need in missing.items() if not need},
         }
 
 

@@ -57,7 +57,7 @@ pub(crate) fn run(args: &[String]) -> Result<()> {
     Err(compare.exec().into())
 }
 
-fn build_go_worker(libraries: &Path) -> Result<PathBuf> {
+pub(crate) fn build_go_worker(libraries: &Path) -> Result<PathBuf> {
     let worker = paths::target("go")?.join("compare-worker");
     go::install_library(libraries)?;
     // The tests' flags disable the optimizer.

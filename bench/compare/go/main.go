@@ -81,11 +81,12 @@ func main() {
 	tasks, keys := flag.Int("tasks", 64, "concurrent tasks"), flag.Int("keys", 4, "locks in the contended workload")
 	secs := flag.Float64("secs", 1, "seconds per workload")
 	trace := flag.String("trace", "", "run the workload of packet_loss.go instead, and write its events to this file")
+	pin := flag.Bool("pin", false, "with --trace, connect etcd's clients only to the leader")
 	if len(os.Args) < 3 || clients[os.Args[1]] == nil || flag.CommandLine.Parse(os.Args[3:]) != nil || *keys < 1 || *tasks < 1 {
-		log.Fatal("usage: compare-worker CLIENT ADDRESS [--tasks N] [--keys N] [--secs S] [--trace FILE]")
+		log.Fatal("usage: compare-worker CLIENT ADDRESS [--tasks N] [--keys N] [--secs S] [--trace FILE [--pin]]")
 	}
 	if *trace != "" {
-		holdThroughLoss(os.Args[1], os.Args[2], *trace)
+		holdThroughLoss(os.Args[1], os.Args[2], *trace, *pin)
 		return
 	}
 	c := clients[os.Args[1]](os.Args[2], *tasks)

@@ -40,7 +40,7 @@ func ticketingHolder(addresses string, lease time.Duration) holder {
 	}
 }
 
-// etcdHolder uses all nodes, so that it can follow a new leader. The end of its session signals a loss.
+// etcdHolder treats the end of its session as a loss.
 func etcdHolder(addresses string, lease time.Duration) holder {
 	cluster := dialEtcd(addresses)
 	var session *concurrency.Session
@@ -79,10 +79,13 @@ func ticketingLeader(addresses string) string {
 
 // holdThroughLoss passes one key between tasks, while other tasks hold a key each until they lose it. It prints the
 // leader's address once every task has had a lock, and runs until standard input closes.
-func holdThroughLoss(system, addresses, tracePath string) {
+func holdThroughLoss(system, addresses, tracePath string, isPinned bool) {
 	connect := map[string]func(string, time.Duration) holder{"ticketing": ticketingHolder, "etcd": etcdHolder}[system]
 	if connect == nil {
 		log.Fatal("--trace requires the client ticketing or etcd")
+	}
+	if system == "etcd" && isPinned {
+		addresses, _ = etcdLeader(dialEtcd(addresses))
 	}
 	trace, err := os.OpenFile(tracePath, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
 	check(err)

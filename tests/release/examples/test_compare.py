@@ -16,6 +16,7 @@ from support import BIN
 sys.path.insert(0, str(ROOT / "bench" / "compare"))
 
 import batch_sale  # noqa: E402
+import packet_loss  # noqa: E402
 import report  # noqa: E402
 import results  # noqa: E402
 import worker  # noqa: E402
@@ -73,6 +74,22 @@ def test_every_system_sells_orders_and_batches(tmp_path: Path) -> None:
     assert plot.read_text().count('class="range"') == 2 * len(systems)
     assert not any(row["errors"] for row in rows.values())
     assert all(row["per_sec"] > 0 and row["timeline"] and row["longest_wait_secs"] > 0 for row in rows.values())
+
+
+def test_both_clusters_grant_locks_despite_packet_loss() -> None:
+    runs = [packet_loss.Run(system, 5) for system in ("Ticketing", "etcd")]
+    if os.geteuid() != 0:
+        assert {run.missing() for run in runs} == {"root"}
+        return
+    rows = compare("--network", *(f"--only={run}" for run in runs))
+    assert list(rows) == [str(run) for run in runs]
+    assert all(row["violations"] == 0 and row["longest_stall_ms"] > 0 for row in rows.values())
+
+
+def test_lost_leases_are_counted_apart_from_errors() -> None:
+    sample = packet_loss.read("".join(f"error 0 0.5 {kind}\n" for kind in ("lost_5s", "lost_5s", "lost_electors", "acquire")), 0, 1)
+    assert [sample.figures[column.figure] for column in packet_loss.LOSSES] == [2, 1, 0]
+    assert sample.errors == {"acquire": 1}
 
 
 def test_the_audit_finds_each_kind_of_damage() -> None:

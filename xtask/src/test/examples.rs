@@ -27,7 +27,9 @@ pub(super) fn test() -> Result<()> {
     let mut tests = python::pytest()?;
     // Most of them wait for leases to expire, not for the CPU.
     tests.args(["--numprocesses", "4", "../../tests/release/examples", "--ignore", WAITING_ROOM_TESTS]);
-    tests.args(["--ignore", SHOP_TESTS]);
+    tests
+        .args(["--ignore", SHOP_TESTS])
+        .env("COMPARE_GO_WORKER", compare::build_go_worker(&paths::debug()?)?);
     cargo::run(databases.expose(&mut tests))?;
     cargo::run(python::pytest()?.args(["--numprocesses", "2", WAITING_ROOM_TESTS]))
 }
