@@ -91,7 +91,7 @@ async fn status(State(admin): State<Admin>) -> Json<Value> {
     let degraded = admin.degraded();
     let by_secret = shared.credentials.sessions_by_secret();
     let mut warnings = warnings(&degraded, members.as_ref(), &nearly_reached, &certificates, by_secret);
-    warnings.extend(admin.member_warnings());
+    warnings.extend(admin.member_warnings(|_| false));
     warnings.extend(tenants::warnings(&admin, Listing::ByMember));
     warnings.extend(admin.storage_warnings());
     Json(json!({

@@ -85,13 +85,14 @@ impl Admin {
             .collect()
     }
 
-    /// The members whose settings do not suit the cluster, each with its problem.
-    pub(crate) fn member_warnings(&self) -> Vec<String> {
+    /// The members whose settings do not suit the cluster, each with its problem. It omits the lack of each secret
+    /// whose label `is_omitted` accepts.
+    pub(crate) fn member_warnings(&self, is_omitted: impl Fn(&str) -> bool) -> Vec<String> {
         let Some(cluster) = &self.cluster else { return Vec::new() };
         let isolated = cluster.first_call_error().map(|error| {
             format!("This node has not connected to any other member since it started: {error}")
         });
-        isolated.into_iter().chain(cluster.misconfigured_members()).collect()
+        isolated.into_iter().chain(cluster.misconfigured_members_except(is_omitted)).collect()
     }
 
     /// How many log regressions this process has detected.

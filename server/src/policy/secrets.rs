@@ -18,6 +18,9 @@ use crate::credentials::issuer::Issuers;
 use crate::policy::credential::{Credential, Scope};
 use crate::policy::file::{CredentialEntry, Problem, texts};
 
+/// The part of a secret's label that precedes the name of its credential.
+pub(crate) const OF_CREDENTIAL: &str = " of credential ";
+
 /// The tenants file, which the paths and line numbers refer to.
 #[derive(Clone, Copy)]
 pub(super) struct Location<'a> {
@@ -131,7 +134,7 @@ impl<'a> Draft<'a> {
     }
 
     fn labels(self) -> [String; 2] {
-        ["secret", "admin secret"].map(|kind| format!("{kind} of credential {}", self.name))
+        ["secret", "admin secret"].map(|kind| format!("{kind}{OF_CREDENTIAL}{}", self.name))
     }
 
     /// The version whose files can stand in for unusable ones: it has the same tenant and no further requirement.

@@ -55,14 +55,18 @@ fn one_wrong_file_is_one_line_on_every_node() {
     let wrong = (cluster.leader() + 1) % 3;
     let _session = Raw::open_with(cluster.node(wrong).addr(), &secret("client"), true);
     let other_policy = format!("{POLICY}\n[tenant.extra]\nprefixes = ['extra/']\n");
+    let fewer_credentials = POLICY
+        .replace("[credential.watcher]\ntenant = 'mail'\nsecret_file = 'watcher'\nobserve = ['shop/']\n", "");
 
     for (name, contents, expected) in [
         ("client", secret("wrong"), "lacks a value of the client secret"),
         ("shop", secret("wrong"), "lacks a value of the secret of credential shop"),
         ("mail", [secret("mail"), secret("next")].join(&b'\n'), "a different secret of credential mail"),
         (FILE, other_policy.into_bytes(), "a different tenants file"),
+        (FILE, fewer_credentials.into_bytes(), "a different tenants file"),
     ] {
         let right = fs::read(file(name)).unwrap();
+        let lacks_credential = name == FILE && contents.len() < right.len();
         fs::write(file(name), contents).unwrap();
         cluster.node(wrong).reload();
         for index in 0..3 {
@@ -71,6 +75,7 @@ fn one_wrong_file_is_one_line_on_every_node() {
             wait_until(expected, TIMEOUT, || {
                 let status = warnings(cluster.node(index), "/status");
                 status.iter().filter(|line| line.contains("has a different")).count() == differing
+                    && (!lacks_credential || status.iter().any(|line| line.contains("lacks a value")))
                     && matches!(&warnings(cluster.node(index), "/events")[..], [line] if line.contains(expected))
             });
         }

@@ -12,6 +12,7 @@ use crate::admin::members::{Members, Problem};
 use crate::admin::state::Admin;
 use crate::admin::tenants;
 use crate::admin::warnings::warnings;
+use crate::policy::OF_CREDENTIAL;
 
 /// Most urgent first.
 pub(crate) fn lines(
@@ -39,9 +40,12 @@ pub(crate) fn lines(
         sessions.removed = 0;
     }
 
+    // A member that has missed a change of the tenants file also lacks the secrets of the new credentials.
+    let policies_differ = admin.cluster.as_ref().is_some_and(|it| !it.members_with_other_policy().is_empty());
+
     [
         warnings(&degraded, members, limits, &certificates, sessions),
-        admin.member_warnings(),
+        admin.member_warnings(|label| policies_differ && label.contains(OF_CREDENTIAL)),
         tenants::warnings(admin, Listing::ByCause),
         admin.storage_warnings(),
         admin.symptoms.warnings(),

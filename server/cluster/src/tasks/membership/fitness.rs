@@ -40,7 +40,14 @@ impl Cluster {
     /// One sentence for each problem of a member's settings, including this one's. It can be ten seconds out of date.
     #[must_use]
     pub fn misconfigured_members(&self) -> Vec<String> {
-        self.0.misconfigured_members()
+        self.misconfigured_members_except(|_| false)
+    }
+
+    /// Like [`Cluster::misconfigured_members`], but omits the lack of each secret whose label `is_omitted` accepts.
+    /// The lack of a client secret is never omitted.
+    #[must_use]
+    pub fn misconfigured_members_except(&self, is_omitted: impl Fn(&str) -> bool) -> Vec<String> {
+        self.0.misconfigured_members(is_omitted)
     }
 
     /// Whether [`Cluster::misconfigured_members`] reports a member that lacks a value of the secret with this label.
@@ -64,7 +71,7 @@ async fn monitor(inner: &Inner, running: &Running) {
     let (mut reported, mut was_revoking) = (Vec::new(), false);
     loop {
         poll(inner, running).await;
-        let problems = inner.misconfigured_members();
+        let problems = inner.misconfigured_members(|_| false);
         for problem in problems.iter().filter(|problem| !reported.contains(*problem)) {
             warn!(problem, "member misconfigured");
         }
@@ -236,14 +243,15 @@ impl Inner {
         }
     }
 
-    fn misconfigured_members(&self) -> Vec<String> {
+    fn misconfigured_members(&self, is_omitted: impl Fn(&str) -> bool) -> Vec<String> {
         let own = self.slot().map(|slot| (slot.name.clone(), self.profile()));
         let mut members = Vec::from_iter(own);
         members.extend(lock(&self.fitness).members.values().map(|it| (it.name.clone(), it.profile.clone())));
         members.sort_by(|(one, _), (other, _)| one.cmp(other));
         let is_durable = members.iter().any(|(_, profile)| profile.is_durable);
         let mut problems = Vec::new();
-        for (name, profile) in members {
+        for (name, mut profile) in members {
+            profile.outdated_secret.take_if(|label| is_omitted(label));
             if is_durable && !profile.is_durable {
                 problems.push(format!(
                     "Member {name} has no --data-dir, unlike other members: a power loss erases its state"
