@@ -48,16 +48,20 @@ count_roots() {
 
 # Prints a line for each procedure that needs another pass. Until then, the old secret or CA stays valid.
 unfinished_procedures() {
-    local file ca pass
+    local file ca pass after_leak
     for file in private/*[.-]secret; do
+        after_leak=
+        # That procedure also restarts the nodes, which closes the connections that used the leaked secret.
+        [ "$file" != private/peer-secret ] || after_leak=", or after a leak with step 2 of docs/operations/production.md#leaked-peer-secret"
         [ "$(secrets_in "$file" | wc -l)" -lt 2 ] ||
             echo "the rotation of $file is unfinished, so its old secret still works:" \
-                "continue with the second pass of docs/operations/production.md#secret-rotation"
+                "continue with the second pass of docs/operations/production.md#secret-rotation$after_leak"
     done
     for ca in private/{,peer-}ca; do
         pass=
         if [ -e "$ca-key.pem.new" ]; then
-            if [ -e "$ca.pem.new" ]; then pass=second; else pass=first; fi
+            # An interruption or an import can leave the new CA untrusted.
+            if openssl verify -CAfile "$ca.pem" "$ca.pem.new" &>/dev/null; then pass=second; else pass=first; fi
         elif [ -e "$ca.pem.new" ]; then
             pass=third
         fi

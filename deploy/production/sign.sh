@@ -23,16 +23,15 @@ fi
 start=$(TZ=UTC+1 date +%Y%m%d%H%M%SZ)
 
 # Before OpenSSL 3.4, only `openssl ca` can set the start. That command needs a configuration and a database.
-SIGN_DIRECTORY=$(mktemp -d)
-export SIGN_DIRECTORY
-trap 'rm -rf "$SIGN_DIRECTORY"' EXIT
-touch "$SIGN_DIRECTORY/database"
-openssl rand -hex 16 >"$SIGN_DIRECTORY/serial"
-cat >"$SIGN_DIRECTORY/config" <<END
+scratch=$(mktemp -d)
+trap 'rm -rf "$scratch"' EXIT
+touch "$scratch/database"
+openssl rand -hex 16 >"$scratch/serial"
+cat >"$scratch/config" <<END
 [issuer]
-database = \$ENV::SIGN_DIRECTORY/database
-serial = \$ENV::SIGN_DIRECTORY/serial
-new_certs_dir = \$ENV::SIGN_DIRECTORY
+database = "$scratch/database"
+serial = "$scratch/serial"
+new_certs_dir = "$scratch"
 default_md = sha256
 policy = policy
 x509_extensions = extensions
@@ -45,10 +44,10 @@ subjectKeyIdentifier = hash
 $(printf '%s\n' "${extensions[@]}")
 END
 
-openssl req -new -key "$1" -subj "/CN=$2" -out "$SIGN_DIRECTORY/request"
+openssl req -new -key "$1" -subj "/CN=$2" -out "$scratch/request"
 # The command also writes a report when it succeeds.
-if ! openssl ca -batch -notext -config "$SIGN_DIRECTORY/config" -name issuer -in "$SIGN_DIRECTORY/request" \
-    -startdate "$start" "${flags[@]}" 2>"$SIGN_DIRECTORY/report"; then
-    cat "$SIGN_DIRECTORY/report" >&2
+if ! openssl ca -batch -notext -config "$scratch/config" -name issuer -in "$scratch/request" \
+    -startdate "$start" "${flags[@]}" 2>"$scratch/report"; then
+    cat "$scratch/report" >&2
     exit 1
 fi

@@ -58,12 +58,21 @@ test_check_unfinished() {
     step "check.sh: names every unfinished rotation, and succeeds"
     for secret in "${secrets[@]}"; do follow "$page" "(echo; " "s/shop-web.secret/$secret/"; done
     names_unfinished "${secrets[@]/#/rotation of private/}"
+    check_cluster | grep "peer-secret is unfinished.* after a leak .*#leaked-peer-secret"
     for secret in "${secrets[@]}"; do follow "$page" "sed -i" "s/shop-web.secret/$secret/"; done
     names_unfinished
 
     step "check.sh: names the next pass of every unfinished CA replacement, and succeeds"
+    cp "$files/private/ca.pem" "$work/first-ca.pem"
     rejects ^interrupted interrupt_first_ca_pass
     names_unfinished "private/ca.pem.* first pass"
+    ca_pass 1
+    names_unfinished private/{,peer-}"ca.pem.* second pass"
+
+    step "check.sh: names the first pass again if an import has discarded it, and the second pass fails until then"
+    cp "$work/first-ca.pem" "$files/private/ca.pem"
+    names_unfinished "private/ca.pem.* first pass" "private/peer-ca.pem.* second pass"
+    changes_nothing rejects "repeat the first pass" ca_pass 2
     ca_pass 1
     names_unfinished private/{,peer-}"ca.pem.* second pass"
     ca_pass 2

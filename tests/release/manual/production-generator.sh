@@ -262,7 +262,7 @@ ca_pass() {
     follow "$page" "${words[$1 - 1]}" "${2:-}"
 }
 
-interrupt_first_ca_pass() { ca_pass 1 "s/(echo; cat/echo interrupted \&\& false \&\& &/"; }
+interrupt_first_ca_pass() { ca_pass 1 "s/mv \$ca.pem.tmp/echo interrupted \&\& false \&\& &/"; }
 
 test_ca_passes() {
     local prefix only_ca="s/in ca peer-ca/in ca/"
