@@ -148,7 +148,7 @@ export class Checkout {
     while (!signal.aborted) {
       try {
         const { rows } = await this.pool.query(UNFINISHED);
-        const report = (id, error) => console.error(`payment not finished: reservation=${id} error=${error}`);
+        const report = (id, error) => console.error(`payment not finished: reservation=${id} error=${error.cause ?? error}`);
         await Promise.all(rows.map(({ id }) => this.finishPayment(id).catch((error) => report(id, error))));
       } catch (error) {
         console.error(`sweep failed: ${error}`);

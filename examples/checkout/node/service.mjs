@@ -10,10 +10,11 @@ import { fromEnv } from 'ticketing';
 import { Checkout, Rejected } from './checkout.mjs';
 
 const { DATABASE_URL, PROVIDER_URL, HOST = '127.0.0.1', PORT = '8080' } = process.env;
-if (!DATABASE_URL || !PROVIDER_URL) throw new Error('DATABASE_URL and PROVIDER_URL must be set');
+if (!DATABASE_URL) throw new Error('DATABASE_URL must be set');
+if (!/^https?:\/\//.test(PROVIDER_URL)) throw new Error('PROVIDER_URL must start with http:// or https://');
 
 const broker = fromEnv();
-const pool = new pg.Pool({ connectionString: DATABASE_URL, max: 10, connectionTimeoutMillis: 5000 });
+const pool = new pg.Pool({ connectionString: DATABASE_URL, max: 10, connectionTimeoutMillis: 5000, query_timeout: 6000 });
 // Without these listeners, a lost database connection crashes the process.
 pool.on('error', (error) => console.error(error.message));
 pool.on('connect', (client) => client.on('error', () => {}));
@@ -54,12 +55,12 @@ app.get('/reservations/:id', async ({ params }, response) => {
   respond(response, reservation, reservation.state);
 });
 
-app.use((error, _request, response, _next) => {
+app.use((error, request, response, _next) => {
   if (error instanceof Rejected) return response.status(error.status).json({ error: error.message });
   // Express sets a status if it cannot parse the request.
   if (error.status < 500) return response.status(error.status).json({ error: 'invalid request' });
   // The step or the charge may have succeeded. Repeating the request is safe.
-  console.error(`request not confirmed: ${error}`);
+  console.error(`request not confirmed: ${request.method} ${request.path}: ${error.cause ?? error}`);
   response.status(503).json({ error: 'not confirmed: repeat the request' });
 });
 

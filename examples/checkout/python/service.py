@@ -25,6 +25,9 @@ Card = Annotated[str, Body(embed=True, pattern=NAME)]
 Seat = Annotated[int, Field(strict=True, gt=0, lt=2**31)]
 Seats = Annotated[list[Seat], Body(embed=True, min_length=1, max_length=10)]
 
+if not os.environ.get("PROVIDER_URL", "").startswith(("http://", "https://")):
+    raise SystemExit("PROVIDER_URL must start with http:// or https://")
+
 checkout: Checkout
 
 
@@ -90,7 +93,9 @@ async def rejected(request: Request, error: Rejected) -> JSONResponse:
 @app.exception_handler(httpx2.HTTPError)
 async def not_confirmed(request: Request, error: Exception) -> JSONResponse:
     """The step or the charge may have succeeded. Repeating the request is safe."""
-    logging.warning("request not confirmed: %r", error)
+    logging.warning("request not confirmed: %s %r: %r", request.method, request.url.path, error)
+    if isinstance(error, psycopg.OperationalError):
+        await checkout.pool.check()  # After a restart of the database, every idle connection would fail one request.
     return JSONResponse({"error": "not confirmed: repeat the request"}, 503)
 
 

@@ -262,6 +262,28 @@ def test_invalid_input_changes_nothing(shop: Shop) -> None:
     assert (shop.provider.requests, shop.audit()) == ([], [])
 
 
+def test_lost_database_connections_fail_at_most_one_request(shop: Shop) -> None:
+    assert Buyer("ada", shop.first).reserve(1) == RESERVED
+    own = "FROM pg_stat_activity WHERE datname = current_database() AND application_name = %s"
+
+    def is_pool_full() -> bool:
+        with psycopg.connect(shop.example.database.url) as blocker:
+            blocker.execute("LOCK reservations")
+            calls = [shop.submit(shop.first.send, "GET", "ada") for _ in range(POOL_SIZE)]
+            eventually(lambda: len(shop.sql(f"SELECT pid {own}", shop.first.language)) == POOL_SIZE, "the connections")
+        return results(calls) == [RESERVED] * POOL_SIZE
+
+    eventually(is_pool_full)
+    shop.sql(f"SELECT pg_terminate_backend(pid, 60000) {own}", shop.first.language)
+    assert RESERVED in [shop.first.send("GET", "ada") for _ in range(2)]
+
+
+def test_provider_url_without_a_scheme_prevents_the_start(unstarted: Shop) -> None:
+    service = unstarted.first
+    env = {"DATABASE_URL": unstarted.example.database.url, "PROVIDER_URL": "127.0.0.1:1", "PORT": str(service.port)}
+    unstarted.example.start(*COMMANDS[service.language], directory=service.directory, **env).find("PROVIDER_URL must start with")
+
+
 def test_reservation_expires_on_the_database_clock(shop: Shop) -> None:
     shop.sql("ALTER TABLE reservations ALTER expires_at SET DEFAULT clock_timestamp() + interval '1 second'")
     ada = Buyer("ada", shop.first)
