@@ -60,8 +60,8 @@ unfinished_procedures() {
     for ca in private/{,peer-}ca; do
         pass=
         if [ -e "$ca-key.pem.new" ]; then
-            # An interruption or an import can leave the new CA untrusted.
-            if openssl verify -CAfile "$ca.pem" "$ca.pem.new" &>/dev/null; then pass=second; else pass=first; fi
+            # An interruption or an import can leave the new CA untrusted. Its second line has its serial number.
+            if [ -e "$ca.pem.new" ] && grep -qF "$(sed -n 2p "$ca.pem.new")" "$ca.pem"; then pass=second; else pass=first; fi
         elif [ -e "$ca.pem.new" ]; then
             pass=third
         fi
