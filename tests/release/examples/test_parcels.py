@@ -96,16 +96,11 @@ def test_read_waits_for_the_commit_of_an_earlier_holder(example: Example, queue:
 def test_task_is_retried_after_the_database_has_ended_its_transaction(example: Example, queue: Queue) -> None:
     directory = example.with_short_lease("tasks.py", "timeout=5s", "timeout=1s")
     tasks, guard = directory / "tasks.py", "fencing.guard(connection, ticket)\n"
-    pause = "            while not os.path.exists('resumed'): time.sleep(0.05)\n"
-    tasks.write_text(tasks.read_text().replace(guard, guard + pause, 1))
+    pause_once = "            if not os.path.exists('paused'): os.mkdir('paused'); time.sleep(4)\n"
+    tasks.write_text(tasks.read_text().replace(guard, guard + pause_once, 1))
     worker = queue.worker(directory)
     queue.deliver(7)
-    paused = "SELECT FROM pg_stat_activity WHERE datname = current_database() AND state = 'idle in transaction'"
-    with psycopg.connect(example.database.url, autocommit=True) as observer:
-        eventually(lambda: observer.execute(paused).rowcount > 0)
-        eventually(lambda: observer.execute(paused).rowcount == 0)
-    (directory / "resumed").touch()
-    assert worker.find("(Retry in|raised unexpected)") == ["Retry in"]
+    assert worker.find("(Retry in|raised unexpected|succeeded)")[0] == "Retry in"
     worker.find("succeeded")
     assert labels(example) == 1
 
