@@ -59,6 +59,11 @@ test_check_unfinished() {
     for secret in "${secrets[@]}"; do follow "$page" "(echo; " "s/shop-web.secret/$secret/"; done
     names_unfinished "${secrets[@]/#/rotation of private/}"
     check_cluster | grep "peer-secret is unfinished.* after a leak .*#leaked-peer-secret"
+
+    step "check.sh: does not advise the second pass after a repeated first one, which would remove the deployed secrets"
+    follow "$page" "(echo; "
+    rejects "shop-web.secret has more than two secrets" check_cluster
+    sed -i '$d' "$files/private/shop-web.secret"
     for secret in "${secrets[@]}"; do follow "$page" "sed -i" "s/shop-web.secret/$secret/"; done
     names_unfinished
 
