@@ -55,7 +55,8 @@ class Host(servers.Host):
         self.loss = 0.0
         with restoring_namespace():
             check(LIBC.unshare(CLONE_NEWNET))
-            self._namespace = files.enter_context(Path(NAMESPACE).open("rb"))
+            self._namespace = os.open(NAMESPACE, os.O_RDONLY)
+            files.callback(os.close, self._namespace)
             self.tun = os.open("/dev/net/tun", os.O_RDWR)
             files.callback(os.close, self.tun)
             fcntl.ioctl(self.tun, TUNSETIFF, struct.pack("16sH22x", b"tun0", IFF_TUN | IFF_NO_PI))
@@ -67,7 +68,7 @@ class Host(servers.Host):
     @contextlib.contextmanager
     def entered(self) -> Iterator[None]:
         with restoring_namespace():
-            check(LIBC.setns(self._namespace.fileno(), CLONE_NEWNET))
+            check(LIBC.setns(self._namespace, CLONE_NEWNET))
             yield
 
 
