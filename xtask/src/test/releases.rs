@@ -46,13 +46,13 @@ pub(super) struct Release {
 
 /// The previous release.
 pub(super) const LATEST: Release = Release {
-    commit: "3292a725e4456dd7f1bc421b9bedac19a78aa6d5",
+    commit: "4af68761d20dfd6df84194f706f3952b34af2666",
     variable: "TICKETING_LATEST_SERVER",
     profile: ("dev", "debug"),
 };
 
 /// Oldest first.
-const RELEASES: [Release; 8] = [
+const RELEASES: [Release; 9] = [
     Release {
         commit: "a623301d9a28e57dd01942ae0f23d382ea1c5391",
         variable: "TICKETING_LEVEL_1_SERVER",
@@ -86,6 +86,11 @@ const RELEASES: [Release; 8] = [
     Release {
         commit: "b48823f8ea55f5c11ebbed2d96b7a5ab6e5ede36",
         variable: "TICKETING_0_6_SERVER",
+        profile: ("dev", "debug"),
+    },
+    Release {
+        commit: "3292a725e4456dd7f1bc421b9bedac19a78aa6d5",
+        variable: "TICKETING_0_7_SERVER",
         profile: ("dev", "debug"),
     },
     LATEST,

@@ -38,6 +38,11 @@ fn release_0_6() -> PathBuf {
     std::env::var_os("TICKETING_0_6_SERVER").expect("set by cargo xtask test upgrade").into()
 }
 
+/// The server of 0.7.0.
+fn release_0_7() -> PathBuf {
+    std::env::var_os("TICKETING_0_7_SERVER").expect("set by cargo xtask test upgrade").into()
+}
+
 /// The server of the previous release.
 fn latest() -> PathBuf {
     std::env::var_os("TICKETING_LATEST_SERVER").expect("set by cargo xtask test upgrade").into()
@@ -316,6 +321,12 @@ fn a_cluster_of_0_5_is_upgraded_and_rolled_back_under_load() {
 #[ignore = "requires the servers of earlier releases"]
 fn a_cluster_of_0_6_is_upgraded_and_rolled_back_under_load() {
     upgrade_and_roll_back(&release_0_6());
+}
+
+#[test]
+#[ignore = "requires the servers of earlier releases"]
+fn a_cluster_of_0_7_is_upgraded_and_rolled_back_under_load() {
+    upgrade_and_roll_back(&release_0_7());
 }
 
 #[test]
