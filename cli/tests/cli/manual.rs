@@ -12,7 +12,7 @@ use std::process::{Command, Stdio};
 
 use serde_json::Value;
 use tempfile::TempDir;
-use ticketing_test_support::{Server, TIMEOUT, binary, free_addr, wait_until};
+use ticketing_test_support::{Server, Signal, TIMEOUT, binary, free_addr, wait_until};
 
 use crate::common::{CommandRunExt as _, TICKETING, reset_signals, write_program};
 
@@ -88,6 +88,26 @@ fn hold_example_prints_its_token() {
     let output = Sandbox::new(&["sleep"]).run(&server, &block("docs/install.md", "ticketing hold report"));
     let token = output.trim().strip_prefix("acquired, token ").unwrap();
     assert!(token.parse::<u64>().unwrap() > 0);
+}
+
+#[test]
+fn quick_start_runs_three_local_nodes() {
+    let commands = block("README.md", "ticketing-server dev");
+    let (install, start) = commands.split_once('\n').unwrap();
+    let sandbox = Sandbox::new(&["pip"]);
+    // The suite `manual-from-source` builds this package.
+    sandbox.shell(install).run().expect(0);
+    assert_eq!(sandbox.ran(), "pip install ./packages/python\n");
+
+    let cluster = sandbox.shell(&format!("exec > banner; exec {start}")).start();
+    let banner = || fs::read_to_string(sandbox.0.path().join("banner")).unwrap_or_default();
+    wait_until("the cluster has started", TIMEOUT, || banner().contains("Ctrl-C"));
+    let banner = banner();
+    assert!(banner.contains("cluster of 3 nodes"), "{banner}");
+    let acquire = banner.lines().find_map(|line| line.strip_prefix("Take a lock:")).unwrap();
+    assert_eq!(sandbox.shell(acquire).run().expect(0).stdout, "mine\n");
+    cluster.signal(Signal::INT);
+    cluster.finish().expect(0);
 }
 
 #[test]

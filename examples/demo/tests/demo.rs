@@ -9,6 +9,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use ticketing_test_support::Raw;
 
 const ANY_PORT: &str = "127.0.0.1:0";
+const README: &str = include_str!("../../../README.md");
 
 fn demo(listen: &str, admin: &str) -> Command {
     let mut demo = Command::new(env!("CARGO_BIN_EXE_ticketing-demo"));
@@ -38,8 +39,7 @@ fn prints_the_output_in_the_readme_and_keeps_serving() {
     while !output.contains("Ctrl-C") {
         assert_ne!(stdout.read_line(&mut output).unwrap(), 0, "the demo exited after:\n{output}");
     }
-    let readme = include_str!("../../../README.md");
-    assert!(without_numbers(readme).contains(&without_numbers(&output)), "not in README.md:\n{output}");
+    assert!(without_numbers(README).contains(&without_numbers(&output)), "not in README.md:\n{output}");
 
     let tokens = output.lines().filter_map(|line| line.split_once("token "));
     let mut tokens: Vec<u64> = tokens.map(|(_, token)| token.parse().unwrap()).collect();
@@ -49,6 +49,14 @@ fn prints_the_output_in_the_readme_and_keeps_serving() {
 
     kill_process(Pid::from_child(&demo.0), Signal::INT).unwrap();
     assert!(demo.0.wait().unwrap().success());
+}
+
+#[test]
+fn the_quick_start_clones_this_repository() {
+    let url = env!("CARGO_PKG_REPOSITORY");
+    let (_, directory) = url.rsplit_once('/').unwrap();
+    let commands = format!("```sh\ngit clone {url}\ncd {directory}\ncargo demo\n```");
+    assert!(README.contains(&commands), "not in README.md:\n{commands}");
 }
 
 #[test]
