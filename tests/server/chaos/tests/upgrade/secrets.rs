@@ -1,11 +1,12 @@
-//! The previous release has other rules for members whose secrets differ. A mixed cluster must still settle on a leader.
+//! Earlier releases have other rules for members whose secrets differ. A mixed cluster must still settle on a leader.
 
 use std::fs;
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use ticketing_test_support::{Cluster, Raw, wait_until};
 
-use super::{TIMEOUT, latest};
+use super::{TIMEOUT, latest, release_0_7};
 
 const TENANTS: &str = "[tenant.shop]\nprefixes = ['shop/']\n\
                        [credential.web]\ntenant = 'shop'\nsecret_file = 'tenant'\nacquire = ['shop/']";
@@ -24,8 +25,8 @@ const SCENARIOS: [&[(&str, &str)]; 6] = [
     &[("o", "n"), ("o", "n"), ("o", "o"), ("o", "o"), ("o", "o")],
 ];
 
-/// The nodes whose index has this parity run the previous release.
-fn settles(scenario: &[(&str, &str)], parity: usize) {
+/// The nodes whose index has this parity run the server `earlier`.
+fn settles(earlier: &Path, scenario: &[(&str, &str)], parity: usize) {
     let directory = tempfile::tempdir().unwrap();
     let files = |index: usize| directory.path().join(index.to_string());
     let write = |index, (tenant, client): (&str, &str)| {
@@ -38,7 +39,8 @@ fn settles(scenario: &[(&str, &str)], parity: usize) {
         fs::create_dir(files(index)).unwrap();
         fs::write(files(index).join("tenants.toml"), TENANTS).unwrap();
         write(index, ("o", "o"));
-        let node = node.program((index % 2 == parity).then(latest)).admin_secret(&files(index));
+        let node = node.program((index % 2 == parity).then(|| earlier.to_owned()));
+        let node = node.admin_secret(&files(index));
         let node = node.arg("--tenants-file").arg(files(index).join("tenants.toml"));
         node.arg("--client-secret-file").arg(files(index).join("client")).args(["--peer-round-trip", "500"])
     });
@@ -48,7 +50,7 @@ fn settles(scenario: &[(&str, &str)], parity: usize) {
     let mut sessions = Vec::new();
     for (offset, values) in scenario.iter().enumerate() {
         let index = (leader + offset) % scenario.len();
-        // The previous release also transfers leadership to a misconfigured member if that has more sessions.
+        // 0.7.0 also transfers leadership to a misconfigured member if that has more sessions.
         let open = |_| Raw::open_with(cluster.node(index).addr(), b"the client secret with value o", false);
         sessions.extend((0..=offset).map(open));
         write(index, *values);
@@ -71,14 +73,24 @@ fn settles(scenario: &[(&str, &str)], parity: usize) {
     }
 }
 
-#[test]
-#[ignore = "requires the servers of earlier releases"]
-fn mixed_releases_do_not_pass_leadership_back_and_forth() {
+fn every_scenario_settles(earlier: &Path) {
     for parity in [0, 1] {
         std::thread::scope(|scope| {
             for scenario in SCENARIOS {
-                scope.spawn(move || settles(scenario, parity));
+                scope.spawn(move || settles(earlier, scenario, parity));
             }
         });
     }
+}
+
+#[test]
+#[ignore = "requires the servers of earlier releases"]
+fn leadership_settles_in_a_cluster_mixed_with_0_7() {
+    every_scenario_settles(&release_0_7());
+}
+
+#[test]
+#[ignore = "requires the servers of earlier releases"]
+fn leadership_settles_in_a_cluster_mixed_with_the_previous_release() {
+    every_scenario_settles(&latest());
 }
