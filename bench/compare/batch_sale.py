@@ -73,12 +73,13 @@ class Run:
         title = f"{WAITERS} buyers wait for one key, and five processes "
         title += "write their orders to PostgreSQL " if has_orders else "serve them with empty blocks "
         title += "in batches" if self.is_batched else "one at a time"
+        rate = report.Column("per_sec", "Sales per second", has_ratio=True)
         wait = report.Column("longest_wait_ms", "Longest wait, ms")
         if self.failure:
             # The rate would mostly reflect the arbitrary duration of the run.
-            table = report.Table(f"Batched sale with a {self.failure}", "Fenced", (wait,), (sale.RATE, wait))
+            table = report.Table(f"Batched sale with a {self.failure}", "Fenced", (wait,), (rate, wait))
         else:
-            table = report.Table(title, "Fenced" if has_orders else "Fencing token", (sale.RATE, wait), (sale.RATE, wait))
+            table = report.Table(title, "Fenced" if has_orders else "Fencing token", (rate, wait), (rate, wait))
         return report.Row(table, servers.SYSTEMS[server].durability, self.client, WAITERS, fencing)
 
 

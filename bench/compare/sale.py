@@ -61,7 +61,7 @@ SIGNALS = {
 #: The number of waiters in each scenario that has no failure, or `None` for as many as the system sustains.
 QUEUES = {"one buyer at a time": 1, "100 waiters": 100, "1,000 waiters": 1_000, "5,000 waiters": 5_000, "healthy": None}
 
-RATE, STALL = Column("per_sec", "Sales per second", has_ratio=True), Column("longest_stall_ms", "Longest stall, ms")
+RATE, STALL = Column("per_sec", "Grants per second", has_ratio=True), Column("longest_stall_ms", "Longest gap between grants, ms")
 
 
 @dataclass(frozen=True)

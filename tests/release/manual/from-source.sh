@@ -12,7 +12,6 @@ pages=$(realpath "$(dirname "$0")/../../..")
 work=$(mktemp -d)
 server=
 trap '[ -z "$server" ] || stop; rm -rf "$work"' EXIT
-python3 -m venv "$work/client"
 python3 -m venv "$work/wheels"
 python3 -m venv "$work/tests"
 # Preserve the toolchain and the registry configuration.
@@ -49,8 +48,8 @@ step sizing
 follow docs/operations/sizing.md ticketing-bench "s/$/ --quick/"
 
 step Python
-PATH=$work/client/bin:$PATH follow README.md "pip install"
-acquires_lock "$work/client/bin/python" -c "$(block README.md python "acquired, token")"
+block README.md python "acquired, token" >"$work/hold.py"
+acquires_lock follow README.md "pip install ./bindings" "s|\.venv|$work/client|g; s|hold\.py|$work/&|"
 PATH=$work/client/bin:$PATH follow docs/sdks/python.md "pip install ./bindings"
 
 step Ruby
