@@ -18,6 +18,7 @@ use ticketing_protocol::handshake::Response;
 use crate::config::{ClientSecrets, SecretId};
 use crate::credentials::issuer::{ClientCertificate, Issuers};
 pub(crate) use credential::{Credential, Right};
+#[cfg(feature = "full")]
 pub(crate) use secrets::OF_CREDENTIAL;
 use tenant::{DEFAULT, Tenant};
 

@@ -74,6 +74,8 @@ fn clippy() -> Result<()> {
         [&workspace[..], &["--all-targets"]].concat(),
         [&workspace[..], &other_tests].concat(),
         vec!["--package", "ticketing", "--features", FENCING_FEATURES],
+        // The SDKs embed the server without its default features.
+        vec!["--package", "ticketing-server", "--no-default-features"],
     ];
     selections.into_iter().try_for_each(|selection| {
         let mut clippy = cargo::command(["clippy", "--target-dir"]);
