@@ -233,3 +233,21 @@ func TestNewestOfConcurrentWritersWins(t *testing.T) {
 		}
 	})
 }
+
+func TestSuccessorTerminatesPausedHolderOnPostgreSQL(t *testing.T) {
+	for _, driver := range []string{"pgx", "postgres"} {
+		t.Run(driver, func(t *testing.T) {
+			t.Parallel()
+			db := createDatabase(t, driver)
+			paused := db.begin()
+			if err := db.fence.Guard(t.Context(), paused, grant("seat", 7)); err != nil {
+				t.Fatal(err)
+			}
+			db.mustSell("successor", grant("seat", 8))
+			if paused.Commit() == nil {
+				t.Fatal("the paused holder committed")
+			}
+			db.expectBuyer("successor")
+		})
+	}
+}

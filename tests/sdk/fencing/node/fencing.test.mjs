@@ -549,7 +549,7 @@ test('TypeScript programs compile against the driver types', async (t) => {
   execFileSync(process.execPath, [require.resolve('typescript/bin/tsc'), ...strict, 'types.mts', 'example.mts'], { cwd: here, stdio: 'inherit' });
 });
 
-test('postgresql: the termination of a guarded transaction does not crash the process', async (t) => {
+test('postgresql: a successor terminates a paused holder, whose process does not crash', async (t) => {
   const db = await database(t, 'postgresql');
   await db.run(schema('postgresql'));
   const { raw } = await db.connect();
@@ -558,7 +558,7 @@ test('postgresql: the termination of a guarded transaction does not crash the pr
   for (let round = 0; round < 2; round++) await guardPg(raw, claim(7n));
   assert.equal(raw.listenerCount('error'), 1);
   const ended = new Promise((resolve) => raw.once('end', resolve));
-  await db.run(`SELECT pg_terminate_backend(${raw.processID})`);
+  await sell(await db.connect(), claim(8n), 'successor');
   await ended;
   await assert.rejects(raw.query('COMMIT'), /not queryable/);
 });

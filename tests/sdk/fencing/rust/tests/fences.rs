@@ -283,6 +283,16 @@ async fn postgres_holders_of_one_generation_pass_one_at_a_time() {
     }
 }
 
+#[tokio::test]
+async fn postgres_successor_terminates_a_paused_holder() {
+    let pool = fresh_postgres("paused_rust").await;
+    sqlx::raw_sql(fencing::postgres::SCHEMA).execute(&pool).await.unwrap();
+    let guard = async |token| fencing::postgres::guard(pool.begin().await.unwrap(), claim(token)).await;
+    let paused = guard(7).await.unwrap();
+    guard(8).await.unwrap().commit().await.unwrap();
+    paused.commit().await.unwrap_err();
+}
+
 /// On MySQL 8, a plain read of `information_schema` starts the transaction's snapshot.
 #[tokio::test]
 async fn mysql_checks_the_schema_only_after_locking_the_row() {

@@ -9,6 +9,7 @@ import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertInstanceOf;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
+import static org.junit.jupiter.api.Assumptions.assumeTrue;
 
 import io.github.ticketinglock.AcquireOptions;
 import io.github.ticketinglock.Fencing;
@@ -220,6 +221,17 @@ class FencingTest {
         Throwable error = assertThrows(ExecutionException.class, stale::get).getCause();
         assertEquals(
                 STALE_TOKEN, assertInstanceOf(FencingException.class, error).kind());
+    }
+
+    @Test
+    void aSuccessorTerminatesAPausedHolderOnPostgreSql() throws SQLException {
+        assumeTrue(driver == Driver.POSTGRESQL);
+        try (Connection paused = connect()) {
+            Fencing.guard(paused, List.of(grant("a", 7)));
+            write("successor", grant("a", 8));
+            assertThrows(SQLException.class, paused::commit);
+        }
+        assertEquals(List.of("successor"), query("SELECT buyer FROM seats"));
     }
 
     @Test
