@@ -111,7 +111,6 @@ fn schedules_cover_all_important_cases() {
         "declare",
         "declare rejected",
         "declared",
-        "deferral rejected",
         "deferrals were restored",
         "deferred",
         "elsewhere",

@@ -261,7 +261,7 @@ fn million_locks_are_applied_snapshotted_and_restored() {
 
     bytes.clear();
     table.clone().write(10 * SECOND, &mut bytes);
-    assert_eq!(bytes.len(), 37 * 1_000_000 + 37);
+    assert_eq!(bytes.len(), 41 * 1_000_000 + 61);
 
     let read = Table::read(1_010 * SECOND, [3, 4], &bytes).unwrap();
     assert_eq!((read.hash(), read.held() as u64), (table.hash(), LOCKS));

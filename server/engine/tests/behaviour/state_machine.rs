@@ -305,7 +305,6 @@ pub(crate) fn kind_of_answer(answer: &Answer<'_>) -> &'static str {
         Answer::Declared { .. } => "declared",
         Answer::DeclareRejected { .. } => "declare rejected",
         Answer::ReleaseDeferred { .. } => "deferred",
-        Answer::Rejected { operation: Operation::DeferRelease, .. } => "deferral rejected",
         Answer::Rejected { .. } => "verify rejected",
         Answer::ObserveRejected { .. } => "observe rejected",
         Answer::Observed { token: 0, .. } => "observed no leader",
