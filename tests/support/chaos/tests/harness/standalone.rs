@@ -51,7 +51,9 @@ fn no_faults() {
 fn the_server_is_killed() {
     let network = Network::new(2);
     let mut node = node(&network);
-    let running = Load::default().start(&network.location(CLIENT), &[network.route(CLIENT, SERVER, PORT)], 0);
+    // Short holds alone could all be sending their release at each kill, and the checker would then see no loss.
+    let load = Load { forget: 1, keys: 100, ..Load::default() };
+    let running = load.start(&network.location(CLIENT), &[network.route(CLIENT, SERVER, PORT)], 0);
     for _ in 0..3 {
         running.wait_granted(500, TIMEOUT);
         running.record_event(Event::Forgot, || node.kill());
