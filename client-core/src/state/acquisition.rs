@@ -101,16 +101,17 @@ impl Acquisition {
             let to_log = loss.filter(|_| had_block && !std::mem::replace(&mut state.is_loss_logged, true));
             let deferred = state.deferred.take();
             drop(state);
-            let cause = loss.map(|loss| self.explain(loss.reason, connection_error));
-            if let (Some(recorder), Some(loss)) = (self.recorder.get(), loss) {
-                recorder.lost(loss.reason);
+            if let Some(loss) = loss {
+                // Records the cause before any waiter can report the loss.
+                self.explain(loss.reason, connection_error);
+                self.recorder.get().inspect(|recorder| recorder.lost(loss.reason));
             }
             self.changed.get().inspect(|changed| changed.notify_waiters());
             if let Some(jobs) = deferred.filter(|jobs| !jobs.is_empty()) {
                 jobs.into_iter().for_each(|job| job());
             }
-            if let Some((loss, cause)) = to_log.zip(cause) {
-                self.log_loss(loss, &cause);
+            if let Some(loss) = to_log {
+                self.log_loss(loss);
             }
         }
         result
@@ -132,7 +133,8 @@ impl Acquisition {
     /// The end of a block also reports its loss, but the process may be killed before then. This writes a single line
     /// for all keys, because a set can have hundreds.
     #[cold]
-    fn log_loss(&self, loss: Loss, cause: &LossCause) {
+    fn log_loss(&self, loss: Loss) {
+        let cause = self.explain(loss.reason, || None);
         let affected = self.affected(loss);
         let mut locks = affected.iter().filter_map(|&lock| self.locks.get(lock));
         let Some(Lock { key, token }) = locks.next() else { return };
