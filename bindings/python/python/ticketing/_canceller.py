@@ -63,7 +63,9 @@ class Canceller:
         ticket._handle.subscribe(mailbox.queue, tag := next(mailbox.tags))
         self._mailbox, self._tag, self._is_entry_task = mailbox, tag, is_entry_task
         mailbox.pending[tag] = self
-        mailbox.watch_task(task, tag, self)
+        if not (callbacks := mailbox.task_callbacks.setdefault(task, {})):
+            task.add_done_callback(mailbox.on_task_done)
+        callbacks[tag] = self
 
     def __call__(self, task: asyncio.Task[Any]) -> None:
         # The task's exception refers to its frames, and so to a generator that contains the block.
@@ -96,9 +98,13 @@ class Canceller:
     def finish(self) -> bool:
         """Withdraws the cancellations. Returns whether there were some and no others, which Python counts from 3.11."""
         task, self._task = self._task, None
-        self._mailbox.pending.pop(self._tag, None)
-        if task is not None:
-            self._mailbox.unwatch_task(task, self._tag)
+        mailbox = self._mailbox
+        mailbox.pending.pop(self._tag, None)
+        if task is not None and (callbacks := mailbox.task_callbacks.get(task)):
+            del callbacks[self._tag]
+            if not callbacks:
+                del mailbox.task_callbacks[task]
+                task.remove_done_callback(mailbox.on_task_done)
         if not self._cancels:
             return False
         if sys.version_info >= (3, 11) and task is not None:

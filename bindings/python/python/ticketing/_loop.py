@@ -72,7 +72,7 @@ def loop_mailbox(loop: asyncio.AbstractEventLoop) -> Mailbox:
     mailboxes = current_process().mailboxes
     if (mailbox := mailboxes.get(loop)) is None:
         mailbox = Mailbox()
-        reader = _Reader(mailbox, loop, mailboxes)
+        reader = _Reader(mailbox, loop, mailboxes).deliver
         try:
             loop.add_reader(mailbox.queue.fileno(), reader)
         except NotImplementedError:
@@ -84,12 +84,12 @@ def loop_mailbox(loop: asyncio.AbstractEventLoop) -> Mailbox:
 
 
 class _Reader:
-    """A loop's reader callback. The loop drops it on close, which cancels the pending calls."""
+    """The owner of a loop's reader callback. The loop drops it on close, which cancels the pending calls."""
 
     def __init__(self, mailbox: Mailbox, loop: object, mailboxes: weakref.WeakKeyDictionary[object, Mailbox]) -> None:
         self._mailbox, self._loop, self._mailboxes = mailbox, weakref.ref(loop), mailboxes
 
-    def __call__(self) -> None:
+    def deliver(self) -> None:
         self._mailbox.deliver()
 
     def __del__(self) -> None:
@@ -105,7 +105,7 @@ class _Receiver:
     It is not a task, because `asyncio.run` cancels every task before the others have released their locks.
     """
 
-    def __init__(self, loop: asyncio.AbstractEventLoop, descriptor: int, reader: _Reader) -> None:
+    def __init__(self, loop: asyncio.AbstractEventLoop, descriptor: int, reader: Callable[[], None]) -> None:
         self._loop, self._reader = loop, reader
         with reporting_shortage("open a socket"):
             self._socket = socket.fromfd(descriptor, socket.AF_INET, socket.SOCK_STREAM)

@@ -33,7 +33,8 @@ class Mailbox:
         self.has_reader = False
         self._is_batching = False
         self.tags = itertools.count()
-        self._task_callbacks: dict[asyncio.Task[Any], dict[int, Callable[[asyncio.Task[Any]], None]]] = {}
+        #: The callbacks of each task's open blocks, by tag. While a task has any, `on_task_done` is registered with it.
+        self.task_callbacks: dict[asyncio.Task[Any], dict[int, Callable[[asyncio.Task[Any]], None]]] = {}
 
     def submit(self, request: Request, future: Recipient) -> Call:
         # Register first, because another thread may deliver the completion before `submit` returns.
@@ -68,21 +69,9 @@ class Mailbox:
         if not self.queue.is_closed():
             self.pending.pop(tag, None)
 
-    def watch_task(self, task: asyncio.Task[Any], tag: int, callback: Callable[[asyncio.Task[Any]], None]) -> None:
-        """Like `add_done_callback`. Nested blocks share one, because a task searches all its callbacks to remove one."""
-        if callbacks := self._task_callbacks.get(task):
-            callbacks[tag] = callback
-        else:
-            self._task_callbacks[task] = {tag: callback}
-            task.add_done_callback(self._on_task_done)
-
-    def unwatch_task(self, task: asyncio.Task[Any], tag: int) -> None:
-        if (callbacks := self._task_callbacks.get(task)) and callbacks.pop(tag, None) and not callbacks:
-            del self._task_callbacks[task]
-            task.remove_done_callback(self._on_task_done)
-
-    def _on_task_done(self, task: asyncio.Task[Any]) -> None:
-        for callback in self._task_callbacks.pop(task, {}).values():
+    def on_task_done(self, task: asyncio.Task[Any]) -> None:
+        """The done callback that a task's blocks share, because a task searches all its callbacks to remove one."""
+        for callback in self.task_callbacks.pop(task, {}).values():
             callback(task)
 
     def _end_batch(self) -> None:
