@@ -124,7 +124,7 @@ impl Installed {
     fn test_jvm(&self) -> Result<()> {
         // That test reads the comments in the sources.
         let tests =
-            ["-Dtest=*Test,!DocsTest#olderCallsLeadToHold", "-Dsurefire.failIfNoSpecifiedTests=false"];
+            ["-Dtest=*Test,!DocsTest#plainAcquiresLeadToHold", "-Dsurefire.failIfNoSpecifiedTests=false"];
         self.run(java::maven()?.args(["test", "--fail-at-end"]).args(tests))
     }
 
