@@ -15,8 +15,8 @@ def call_site() -> CallSite | None:
         # Every `hold` calls this. `inspect.currentframe` wraps the same function, but `f_back` would then create an
         # object for each frame in between.
         frame = sys._getframe(3)
-    except ValueError:
-        # The stack is not that deep.
+    except (AttributeError, ValueError):
+        # The interpreter has no stack frames, or the stack is not that deep.
         return None
     return frame.f_code, frame.f_lineno
 
