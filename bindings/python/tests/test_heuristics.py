@@ -84,7 +84,7 @@ def test_worker_without_an_exit_hook_keeps_its_lock(server: Server, broker: tick
 def test_discarded_ticket_stays_held_without_stack_frames(
     broker: ticketing.TicketBroker, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("ticketing._call_site.sys", types.SimpleNamespace())
+    monkeypatch.setattr("ticketing._call_site.inspect", types.SimpleNamespace(currentframe=lambda: None))
     with pytest.warns(ResourceWarning, match="never released"):
         broker.acquire_sync("k", lease=250)
     assert not is_free(broker, "k")

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import sys
+import inspect
 from types import CodeType
 
 #: A code object and a line number.
@@ -11,14 +11,11 @@ CallSite = tuple[CodeType, int]
 
 def call_site() -> CallSite | None:
     """Identifies the line that is running two frames above the caller."""
-    try:
-        # Every `hold` calls this. `inspect.currentframe` wraps the same function, but `f_back` would then create an
-        # object for each frame in between.
-        frame = sys._getframe(3)
-    except (AttributeError, ValueError):
-        # The interpreter has no stack frames, or the stack is not that deep.
-        return None
-    return frame.f_code, frame.f_lineno
+    frame = inspect.currentframe()
+    frame = frame and frame.f_back
+    frame = frame and frame.f_back
+    frame = frame and frame.f_back
+    return (frame.f_code, frame.f_lineno) if frame else None
 
 
 def is_discarded(origin: CallSite | None) -> bool:
