@@ -5,17 +5,17 @@ from __future__ import annotations
 import inspect
 from types import CodeType
 
-#: A code object and a line number.
+#: A code object and an offset in it. Every `hold` records one, and finding its line takes longer in a longer function.
 CallSite = tuple[CodeType, int]
 
 
 def call_site() -> CallSite | None:
-    """Identifies the line that is running two frames above the caller."""
+    """Identifies the instruction that is running two frames above the caller."""
     frame = inspect.currentframe()
     frame = frame and frame.f_back
     frame = frame and frame.f_back
     frame = frame and frame.f_back
-    return (frame.f_code, frame.f_lineno) if frame else None
+    return (frame.f_code, frame.f_lasti) if frame else None
 
 
 def is_discarded(origin: CallSite | None) -> bool:
@@ -23,4 +23,8 @@ def is_discarded(origin: CallSite | None) -> bool:
 
     The result only selects a warning. See `test_discarded_ticket_warns`.
     """
-    return origin is not None and origin == call_site()
+    return origin is not None and (current := call_site()) is not None and _line(*origin) == _line(*current)
+
+
+def _line(code: CodeType, offset: int) -> tuple[CodeType, int | None]:
+    return code, next((line for start, end, line in code.co_lines() if start <= offset < end), None)

@@ -14,6 +14,9 @@ from ._greenlets import start_thread, wait_readable
 from ._shortage import reporting_shortage
 from ._ticketing import Call, Queue, Request
 
+#: The callbacks of each task's open blocks, by tag.
+_TaskCallbacks = dict[asyncio.Task[Any], dict[int, Callable[[asyncio.Task[Any]], None]]]
+
 
 class Recipient(Protocol):
     """The methods of a future that a mailbox uses."""
@@ -33,8 +36,10 @@ class Mailbox:
         self.has_reader = False
         self._is_batching = False
         self.tags = itertools.count()
-        #: The callbacks of each task's open blocks, by tag. While a task has any, `on_task_done` is registered with it.
-        self.task_callbacks: dict[asyncio.Task[Any], dict[int, Callable[[asyncio.Task[Any]], None]]] = {}
+        self.task_callbacks: _TaskCallbacks = {}
+        #: The done callback that a task's open blocks share, because a task searches all its callbacks to remove one.
+        #: It is not a method, because every block would then create and compare two bound methods.
+        self.on_task_done = partial(_run_task_callbacks, self.task_callbacks)
 
     def submit(self, request: Request, future: Recipient) -> Call:
         # Register first, because another thread may deliver the completion before `submit` returns.
@@ -68,11 +73,6 @@ class Mailbox:
         # must keep its parent's tasks alive.
         if not self.queue.is_closed():
             self.pending.pop(tag, None)
-
-    def on_task_done(self, task: asyncio.Task[Any]) -> None:
-        """The done callback that a task's blocks share, because a task searches all its callbacks to remove one."""
-        for callback in self.task_callbacks.pop(task, {}).values():
-            callback(task)
 
     def _end_batch(self) -> None:
         self._is_batching = False
@@ -109,3 +109,8 @@ class Mailbox:
             wait = poller.poll
         while wait():
             self.deliver()
+
+
+def _run_task_callbacks(callbacks: _TaskCallbacks, task: asyncio.Task[Any]) -> None:
+    for callback in callbacks.pop(task, {}).values():
+        callback(task)
