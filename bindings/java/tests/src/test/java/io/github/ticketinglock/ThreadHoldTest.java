@@ -19,6 +19,7 @@ import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.concurrent.TimeUnit;
 import java.util.logging.Logger;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.BeforeEach;
@@ -114,7 +115,8 @@ class ThreadHoldTest {
             }
             until("the warning", () -> isLogged("reason=\"time_limit\"", "fixed:"));
             until("the bound", () -> countReachable(tickets) <= 1024);
-            return broker.getLock("fixed:0").tryLock();
+            // The loss is reported before the server expires the lease.
+            return broker.getLock("fixed:0").tryLock(TIMEOUT.toSeconds(), TimeUnit.SECONDS);
         });
         assertTrue(owner.get());
         until("the cleanup", () -> countReachable(tickets) == 0);
