@@ -24,8 +24,9 @@ use scenarios::Scenario;
 const fn expected(fault: Fault) -> Option<(Scenario, Rule)> {
     Some(match fault {
         Fault::LosesLogTailOnRecovery => (scenarios::power_loss, Rule::Exclusion),
-        Fault::AcknowledgesBeforeCommit => (scenarios::isolated_leader, Rule::UniqueToken),
-        Fault::SkipsSomeBatches => (scenarios::isolated_leader, Rule::Exclusion),
+        Fault::AcknowledgesBeforeCommit | Fault::SkipsSomeBatches => {
+            (scenarios::isolated_leader, Rule::Exclusion)
+        }
         Fault::OverstatesEntryAges => (scenarios::leader_crash, Rule::Exclusion),
         Fault::EmptySnapshots => (scenarios::rejoin_by_snapshot, Rule::Exclusion),
         Fault::NewClusterReusesTokens => (scenarios::total_state_loss, Rule::TokenOrder),

@@ -117,8 +117,9 @@ const fn history_rule(fault: Fault) -> Option<Rule> {
         Fault::ReportsDoubleLease => Rule::Overclaim,
         Fault::ServesLifo => Rule::Fifo,
         Fault::WaitsTimeOutEarly => Rule::EarlyTimeout,
-        Fault::AnswersBeforeTheCommit | Fault::UnknownIsApplied => Rule::UniqueToken,
-        Fault::HalvesLeases
+        Fault::AnswersBeforeTheCommit => Rule::UniqueToken,
+        Fault::UnknownIsApplied
+        | Fault::HalvesLeases
         | Fault::KeepsTheOldLease
         | Fault::ExpiresRestoredLeases
         | Fault::HandOffKeepsTheAge
