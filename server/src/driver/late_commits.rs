@@ -33,6 +33,8 @@ struct Renewal {
     at: Nanos,
     /// The number of consecutive renewals, including this one.
     count: u8,
+    /// The token before that of the first pending grant.
+    last_token: Option<u64>,
 }
 
 /// Sits between the log's outcomes and the [`Decider`].
@@ -43,7 +45,7 @@ pub(crate) struct LateCommits {
     renewal: Option<Renewal>,
     /// Committed batches that wait for the renewal. The engine holds each of them anyway.
     deferred: Vec<Seq>,
-    /// The last token that had committed when this node saw service stop, or when it restarted.
+    /// The last token that a leader may have sent when this node saw service stop, or when it restarted.
     last_token: Option<u64>,
 }
 
@@ -75,8 +77,14 @@ impl LateCommits {
             && self.renewal.is_none()
             && (count == 1 || count <= MAX_RENEWALS && decider.has_stale_grants(now, epoch))
         {
-            self.renewal =
-                decider.renew_pending_grants(now).map(|seq| Renewal { epoch, seq, at: now, count });
+            let last_token = decider.first_pending_token().map(|token| token.saturating_sub(1));
+            self.renewal = decider.renew_pending_grants(now).map(|seq| Renewal {
+                epoch,
+                seq,
+                at: now,
+                count,
+                last_token,
+            });
         }
         if self.renewal.is_some() {
             // A holder has already waited out the stall, and may be about to lose its lock.
@@ -93,7 +101,9 @@ impl LateCommits {
 
     /// Stops waiting for a renewal, which a retired engine may never have proposed.
     pub(crate) fn epoch_ended(&mut self, decider: &mut Decider, now: Nanos) {
-        if let Some(Renewal { epoch, .. }) = self.renewal.take() {
+        if let Some(Renewal { epoch, last_token, .. }) = self.renewal.take() {
+            // The deferred grants have committed, but their clients must reattach to receive them.
+            self.last_token = last_token;
             self.deferred.drain(..).for_each(|seq| settle_retired(decider, now, epoch, seq));
         }
     }
@@ -103,7 +113,7 @@ impl LateCommits {
         self.last_token = if is_served { None } else { self.last_token.or_else(last_token) };
     }
 
-    /// Prolongs the grants that have committed since service stopped, in an engine restored from `table`.
+    /// Prolongs the grants that no leader had sent when service stopped, in an engine restored from `table`.
     pub(crate) fn prolong(&self, engine: &mut Engine, now: Nanos, table: &Table) {
         if let Some(last_token) = self.last_token.filter(|_| !is_disabled()) {
             engine.prolong_late_grants(now, table, last_token);

@@ -8,7 +8,7 @@ use std::path::Path;
 use std::process::Command;
 
 use clap::ValueEnum as _;
-use ticketing_simulation::{Bug, Count, Mutant, Script, Setup, Simulator};
+use ticketing_simulation::{Bug, Count, Mix, Mutant, Script, Setup, Simulator};
 
 fn simulator() -> Simulator<'static> {
     Simulator(Path::new(env!("CARGO_BIN_EXE_ticketing-simulation")))
@@ -46,6 +46,16 @@ fn fixed_seeds_pass() {
 fn elections_settle_at_every_speed() {
     for script in [Script::SlowFailover, Script::BusySuccessor, Script::PausedSuccessor] {
         assert!(simulate(0..60, Some(script)).granted > 0, "{script:?}");
+    }
+}
+
+/// In a few of these runs, the leader loses its term between the commit of a stalled grant and that of its renewal.
+#[test]
+#[ignore = "slow: run `cargo xtask test simulation`"]
+fn a_waiter_receives_its_grant_after_a_quorum_outage() {
+    let setup = Setup { script: Some(Script::QuorumOutage), mix: Some(Mix::Basic), ..Setup::default() };
+    if let Some(failure) = simulator().campaign(1..121, setup).failure {
+        panic!("\n{failure}");
     }
 }
 

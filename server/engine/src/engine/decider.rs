@@ -192,6 +192,12 @@ impl Decider {
         self.engine.pipeline.acknowledge_holders(committed);
     }
 
+    /// Returns the lowest token among the grants whose batch is not settled.
+    #[must_use]
+    pub fn first_pending_token(&self) -> Option<u64> {
+        self.engine.pipeline.uncommitted_grants().map(|(_, _, token)| token).min()
+    }
+
     /// Returns whether an unsettled grant of `epoch` has used up more than a third of its lease.
     #[must_use]
     pub fn has_stale_grants(&self, now: Nanos, epoch: Epoch) -> bool {

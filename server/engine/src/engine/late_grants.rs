@@ -58,7 +58,7 @@ impl Engine {
 
     /// Gives the owners of stale grants with a token above `last_token` the grace period to reattach before
     /// the grants expire. Call it after [`Engine::restore`], with the same table and with the last token that
-    /// had committed when the previous epoch ended.
+    /// the previous epoch may have sent.
     ///
     /// A client may have received such a grant, so unlike one with a reservation it is never revoked.
     pub fn prolong_late_grants(&mut self, now: Nanos, table: &Table, last_token: u64) {
