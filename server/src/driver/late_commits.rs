@@ -33,8 +33,6 @@ struct Renewal {
     at: Nanos,
     /// The number of consecutive renewals, including this one.
     count: u8,
-    /// The token before that of the first pending grant.
-    last_token: Option<u64>,
 }
 
 /// Sits between the log's outcomes and the [`Decider`].
@@ -45,8 +43,10 @@ pub(crate) struct LateCommits {
     renewal: Option<Renewal>,
     /// Committed batches that wait for the renewal. The engine holds each of them anyway.
     deferred: Vec<Seq>,
-    /// The last token that a leader may have sent when this node saw service stop, or when it restarted.
+    /// The last token that had committed when this node saw service stop, or when it restarted.
     last_token: Option<u64>,
+    /// The first grant that was still unsent when this node's epoch ended. It may already have committed.
+    first_unsent: Option<u64>,
 }
 
 impl LateCommits {
@@ -55,8 +55,7 @@ impl LateCommits {
         let Settlement { epoch, seq, outcome, latency } = settlement;
         if outcome != BatchOutcome::Applied || is_disabled() {
             if outcome != BatchOutcome::Applied && decider.epoch() == Some(epoch) {
-                decider.end_epoch(now);
-                self.epoch_ended(decider, now);
+                self.end_epoch(decider, now);
             }
             return decider.settle(now, epoch, seq, outcome);
         }
@@ -77,14 +76,8 @@ impl LateCommits {
             && self.renewal.is_none()
             && (count == 1 || count <= MAX_RENEWALS && decider.has_stale_grants(now, epoch))
         {
-            let last_token = decider.first_pending_token().map(|token| token.saturating_sub(1));
-            self.renewal = decider.renew_pending_grants(now).map(|seq| Renewal {
-                epoch,
-                seq,
-                at: now,
-                count,
-                last_token,
-            });
+            self.renewal =
+                decider.renew_pending_grants(now).map(|seq| Renewal { epoch, seq, at: now, count });
         }
         if self.renewal.is_some() {
             // A holder has already waited out the stall, and may be about to lose its lock.
@@ -99,11 +92,13 @@ impl LateCommits {
         self.renewal.is_some()
     }
 
-    /// Stops waiting for a renewal, which a retired engine may never have proposed.
-    pub(crate) fn epoch_ended(&mut self, decider: &mut Decider, now: Nanos) {
-        if let Some(Renewal { epoch, last_token, .. }) = self.renewal.take() {
-            // The deferred grants have committed, but their clients must reattach to receive them.
-            self.last_token = last_token;
+    /// Ends the current epoch, and stops waiting for a renewal, which a retired engine may never have proposed.
+    pub(crate) fn end_epoch(&mut self, decider: &mut Decider, now: Nanos) {
+        if decider.epoch().is_some() {
+            self.first_unsent = decider.first_pending_token();
+        }
+        decider.end_epoch(now);
+        if let Some(Renewal { epoch, .. }) = self.renewal.take() {
             self.deferred.drain(..).for_each(|seq| settle_retired(decider, now, epoch, seq));
         }
     }
@@ -111,11 +106,15 @@ impl LateCommits {
     /// Records whether this node has an epoch or follows a leader.
     pub(crate) fn observe(&mut self, is_served: bool, last_token: impl FnOnce() -> Option<u64>) {
         self.last_token = if is_served { None } else { self.last_token.or_else(last_token) };
+        self.first_unsent.take_if(|_| is_served);
     }
 
-    /// Prolongs the grants that no leader had sent when service stopped, in an engine restored from `table`.
+    /// Prolongs the grants that were unsent or uncommitted when service stopped, in an engine restored from `table`.
     pub(crate) fn prolong(&self, engine: &mut Engine, now: Nanos, table: &Table) {
-        if let Some(last_token) = self.last_token.filter(|_| !is_disabled()) {
+        let last_sent = self.first_unsent.map(|token| token.saturating_sub(1));
+        if let Some(last_token) =
+            last_sent.into_iter().chain(self.last_token).min().filter(|_| !is_disabled())
+        {
             engine.prolong_late_grants(now, table, last_token);
         }
     }

@@ -270,8 +270,7 @@ impl<L: Log, I: Interceptor> Driver<L, I> {
             self.last_epoch.is_none_or(|last| last.0 != epoch.0 || last.1 < epoch.1)
         };
         let next = state.identity.zip(state.epoch).filter(is_next);
-        self.decider.end_epoch(now);
-        proposals.late.epoch_ended(&mut self.decider, now);
+        proposals.late.end_epoch(&mut self.decider, now);
         if let Some(((identity, epoch), replica)) = next.zip(proposals.log.replica()) {
             self.last_epoch = Some((identity, epoch));
             let next_token = replica.progress().first_token.max(self.engine.next_token);
