@@ -9,11 +9,14 @@ use ticketing_test_support::{Authority, Cluster, Raw, Server, TIMEOUT, wait_unti
 use crate::tenants::fixture::{FILE, POLICY, directory, secret};
 use crate::tenants::server;
 
-/// The warnings of `/status`, or those of the page if the path is `/events`.
+/// The warnings of `/status`, or those of the page if the path is `/events`. It omits those about slow members, which
+/// depend on the load of the machine.
 fn warnings(server: &Server, path: &str) -> Vec<String> {
     let (_, body) = server.admin_get(path);
     let json: Value = serde_json::from_str(&body[body.find('{').unwrap()..]).unwrap();
-    serde_json::from_value(json["warnings"].clone()).unwrap()
+    let mut warnings: Vec<String> = serde_json::from_value(json["warnings"].clone()).unwrap();
+    warnings.retain(|warning| !warning.contains("slow to respond"));
+    warnings
 }
 
 /// Repeats a `rejected` handshake until the page warns.
