@@ -166,13 +166,13 @@ func (e *Elector) campaign(ctx context.Context) {
 	defer close(e.done)
 	for ctx.Err() == nil {
 		result, err := e.acquisition.broker.run(ctx, &native.Request{Op: native.OpElectorNext, Elector: e.handle})
-		var failure *Error
+		failure, failed := errors.AsType[*Error](err)
 		switch {
 		case result.Ticket != 0:
 			e.call(func() { e.runTerm(newHolding(e.acquisition, result, e.name)) })
 		case err == nil:
 			return
-		case e.OnRejected != nil && errors.As(err, &failure) && !failure.Transient && failure.Kind != ErrClosed:
+		case e.OnRejected != nil && failed && !failure.Transient && failure.Kind != ErrClosed:
 			e.call(func() { e.OnRejected(err) })
 		}
 	}

@@ -78,8 +78,7 @@ func ExampleTicket_Context() {
 	defer ticket.Release()
 
 	<-ticket.Context().Done()
-	var loss *ticketing.Error
-	if errors.As(context.Cause(ticket.Context()), &loss) {
+	if loss, ok := errors.AsType[*ticketing.Error](context.Cause(ticket.Context())); ok {
 		fmt.Println(loss.LossReason)
 	}
 	// Output: time_limit
@@ -266,8 +265,7 @@ func ExampleError_Verify() {
 	defer broker.Close()
 
 	ticket, err := broker.Acquire(ctx, "payroll")
-	var e *ticketing.Error
-	if errors.As(err, &e) && e.Kind == ticketing.ErrIndeterminate {
+	if e, ok := errors.AsType[*ticketing.Error](err); ok && e.Kind == ticketing.ErrIndeterminate {
 		ticket, err = e.Verify(ctx, 10*time.Second) // the ticket, or a final ErrNotAcquired
 	}
 	if err != nil {

@@ -1,3 +1,3 @@
 module github.com/ticketing-lock/ticketing/bindings/go
 
-go 1.25
+go 1.27

@@ -132,8 +132,8 @@ func runBlock[T Ticket | Tickets](h *holding, work func(context.Context, *T) err
 // interruption returns the signal that has cancelled the context of failed work, or nil. It can be that of an
 // enclosing lock, which the library does not associate with this one.
 func (h *holding) interruption() error {
-	var signal *Error
-	if !errors.As(context.Cause(h.ctx), &signal) || signal.LossReason == "" {
+	signal, ok := errors.AsType[*Error](context.Cause(h.ctx))
+	if !ok || signal.LossReason == "" {
 		return nil
 	}
 	// The signal of a close is ErrClosed, which from the acquire means that the work has not started.

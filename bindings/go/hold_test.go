@@ -82,14 +82,14 @@ func TestNestedHoldReportsTheLockThatWasLost(t *testing.T) {
 					expect(t, broker.Release(lost, ticket.Token()), nil)
 					expect(t, ticket.Renew(t.Context(), time.Minute), ticketing.ErrNotHeld)
 					<-ctx.Done()
-					errors.As(context.Cause(ctx), &signal)
+					signal, _ = errors.AsType[*ticketing.Error](context.Cause(ctx))
 					return end(ctx)
 				}, longLease)
 				return innerErr
 			}, longLease)
 			for _, err := range []error{innerErr, outerErr} {
-				var got *ticketing.Error
-				if !errors.As(err, &got) || got.Kind != ticketing.ErrNotHeld || got.Key != lost || got.LossReason != signal.LossReason {
+				got, ok := errors.AsType[*ticketing.Error](err)
+				if !ok || got.Kind != ticketing.ErrNotHeld || got.Key != lost || got.LossReason != signal.LossReason {
 					t.Errorf("%s lost: got %v; want %v", lost, err, signal)
 				}
 			}

@@ -178,8 +178,8 @@ func TestKilledServerCausesNoHang(t *testing.T) {
 	defer group.Wait()
 	mustFail := func(call func() error) {
 		group.Go(func() {
-			var e *ticketing.Error
-			if err := call(); !errors.As(err, &e) || !e.Transient {
+			err := call()
+			if e, ok := errors.AsType[*ticketing.Error](err); !ok || !e.Transient {
 				t.Errorf("got %v, want a transient error", err)
 			}
 		})

@@ -18,8 +18,7 @@ func errorOf[T any](_ T, err error) error { return err }
 
 func expectLoss(t *testing.T, err error, reason ticketing.LossReason) {
 	t.Helper()
-	var e *ticketing.Error
-	if !errors.Is(err, ticketing.ErrLost) || !errors.As(err, &e) || e.LossReason != reason {
+	if e, ok := errors.AsType[*ticketing.Error](err); !ok || !errors.Is(err, ticketing.ErrLost) || e.LossReason != reason {
 		t.Fatalf("got %v, want a loss with the reason %s", err, reason)
 	}
 }
@@ -35,8 +34,8 @@ func TestErrorsMatchOnlyTheirKind(t *testing.T) {
 			t.Errorf("%v matches %v", err, other)
 		}
 	}
-	var e *ticketing.Error
-	if !errors.As(err, &e) || e.Key != "key" || e.Owner == 0 || !e.Transient {
+	e, ok := errors.AsType[*ticketing.Error](err)
+	if !ok || e.Key != "key" || e.Owner == 0 || !e.Transient {
 		t.Fatalf("got %#v", err)
 	}
 	expect(t, errorOf(e.Verify(t.Context(), time.Second)), ticketing.ErrInvalidInput, "indeterminate")

@@ -1,6 +1,6 @@
 module github.com/ticketing-lock/ticketing/bindings/go/gocron
 
-go 1.25
+go 1.27
 
 require (
 	github.com/go-co-op/gocron/v2 v2.23.2

@@ -1,6 +1,6 @@
 module github.com/ticketing-lock/ticketing/bindings/go/linearizability
 
-go 1.25
+go 1.27
 
 require (
 	github.com/anishathalye/porcupine v1.3.1

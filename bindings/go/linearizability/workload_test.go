@@ -67,8 +67,7 @@ func (w *workload) cycle(ctx context.Context, broker *ticketing.Broker, client i
 	o := operation{client: client, key: random.IntN(keyCount), start: w.now()}
 	wait := time.Duration(random.IntN(3)) * time.Second
 	ticket, err := broker.Acquire(ctx, strconv.Itoa(o.key), ticketing.Wait(wait), ticketing.Lease(lease))
-	var failure *ticketing.Error
-	if errors.As(err, &failure) && failure.Kind == ticketing.ErrIndeterminate {
+	if failure, ok := errors.AsType[*ticketing.Error](err); ok && failure.Kind == ticketing.ErrIndeterminate {
 		w.count(err)
 		ticket, err = failure.Verify(ctx, lease)
 	}
@@ -125,8 +124,8 @@ func (w *workload) count(err error) {
 	if err == nil || errors.Is(err, context.Canceled) {
 		return
 	}
-	var failure *ticketing.Error
-	if !errors.As(err, &failure) || !failure.Transient && failure.Kind != ticketing.ErrNotHeld && failure.Kind != ticketing.ErrNotAcquired {
+	failure, ok := errors.AsType[*ticketing.Error](err)
+	if !ok || !failure.Transient && failure.Kind != ticketing.ErrNotHeld && failure.Kind != ticketing.ErrNotAcquired {
 		w.t.Errorf("unexpected error: %v", err)
 		return
 	}

@@ -1,6 +1,6 @@
 module github.com/ticketing-lock/ticketing/bindings/go/otel
 
-go 1.26.0
+go 1.27
 
 require (
 	github.com/ticketing-lock/ticketing/bindings/go v0.8.0

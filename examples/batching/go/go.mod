@@ -1,6 +1,6 @@
 module batching
 
-go 1.25.0
+go 1.27
 
 require github.com/ticketing-lock/ticketing/bindings/go v0.0.0
 

@@ -23,8 +23,8 @@ func grant(key string, token uint64) ticketing.Grant {
 
 func rejection(t *testing.T, err error, reason fencing.Reason) *fencing.Error {
 	t.Helper()
-	var rejected *fencing.Error
-	if !errors.Is(err, reason) || !errors.As(err, &rejected) {
+	rejected, ok := errors.AsType[*fencing.Error](err)
+	if !ok || !errors.Is(err, reason) {
 		t.Fatalf("got %v, want %v", err, reason)
 	}
 	return rejected

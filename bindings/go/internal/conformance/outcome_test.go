@@ -23,7 +23,7 @@ func result(kind string, err error) outcome {
 }
 
 func failure(err error) outcome {
-	var e *ticketing.Error
+	e, ok := errors.AsType[*ticketing.Error](err)
 	switch {
 	case errors.Is(err, errSkipped):
 		return outcome{"kind": "skipped"}
@@ -31,7 +31,7 @@ func failure(err error) outcome {
 		return outcome{"kind": "cancelled"}
 	case errors.Is(err, ticketing.ErrNotAcquired):
 		return outcome{"kind": "not_acquired"}
-	case !errors.As(err, &e):
+	case !ok:
 		panic(err)
 	}
 	var others []string

@@ -290,8 +290,7 @@ func (t task) run(of *state) outcome {
 			signal = of.held.LossContext
 		}
 		<-signal().Done()
-		var loss *ticketing.Error
-		if errors.As(context.Cause(signal()), &loss) {
+		if loss, ok := errors.AsType[*ticketing.Error](context.Cause(signal())); ok {
 			return outcome{"kind": "lost", "reason": loss.LossReason}
 		}
 		return outcome{"kind": "ended"}
@@ -476,7 +475,7 @@ func (t task) store(locks held, err error) outcome {
 	t.state.Lock()
 	defer t.state.Unlock()
 	if err != nil {
-		errors.As(err, &t.state.err)
+		t.state.err, _ = errors.AsType[*ticketing.Error](err)
 		return failure(err)
 	}
 	t.state.held = locks

@@ -75,7 +75,7 @@ func serve(ctx context.Context, broker *ticketing.Broker, db *database, buyer st
 			sold, saleErr = sell(ctx, db, ticket, seat, buyer)
 			return saleErr
 		}, ticketing.Wait(10*time.Second), ticketing.Lease(3*time.Second))
-		var failure *ticketing.Error
+		failure, failed := errors.AsType[*ticketing.Error](err)
 		switch {
 		case errors.Is(saleErr, fencing.ErrStaleToken):
 			// The lock has had a newer holder. Nothing was written.
@@ -85,7 +85,7 @@ func serve(ctx context.Context, broker *ticketing.Broker, db *database, buyer st
 		case sold:
 			// A committed sale stands after a loss.
 			return fmt.Sprint("yours ", seat), nil
-		case err == nil, errors.Is(err, ticketing.ErrLost), errors.As(err, &failure) && failure.Transient:
+		case err == nil, errors.Is(err, ticketing.ErrLost), failed && failure.Transient:
 			// Pick another seat.
 		default:
 			return "", err

@@ -1,6 +1,6 @@
 module github.com/ticketing-lock/ticketing/tests/sdk/application/go
 
-go 1.25
+go 1.27
 
 require github.com/ticketing-lock/ticketing/bindings/go v0.0.0
 

@@ -31,8 +31,7 @@ func work(ctx context.Context, ticket *ticketing.Ticket) error {
 	s.call("start %s %s %d %d %d", os.Getenv("SERVICE_NAME"), ticket.Key(), ticket.Token(), ticket.Generation(), ticket.Slot())
 	defer s.call("end")
 	for {
-		var loss *ticketing.Error
-		if errors.As(context.Cause(ticket.LossContext()), &loss) {
+		if loss, ok := errors.AsType[*ticketing.Error](context.Cause(ticket.LossContext())); ok {
 			s.call("lost %s", loss.LossReason)
 			return errAborted
 		}
@@ -62,9 +61,11 @@ func report(err error) {
 }
 
 func describe(err error) string {
-	failure := &ticketing.Error{Kind: "other"}
-	errors.As(err, &failure)
-	return string(failure.Kind) + " " + strings.ReplaceAll(err.Error(), "\n", " ")
+	kind := "other"
+	if failure, ok := errors.AsType[*ticketing.Error](err); ok {
+		kind = string(failure.Kind)
+	}
+	return kind + " " + strings.ReplaceAll(err.Error(), "\n", " ")
 }
 
 // store is a connection to the test harness. The service exits if it fails.
