@@ -32,7 +32,7 @@ updates:
     groups:
       docker: { update-types: [minor, patch] }
   - package-ecosystem: github-actions
-    directories: [/]
+    directories: [/, /.github/actions/toolchains]
     schedule: { interval: monthly }
     groups:
       github-actions: { update-types: [minor, patch] }

@@ -26,7 +26,7 @@ jobs:
     timeout-minutes: 30
     steps:
       - uses: actions/checkout@v4
-      - run: rustup toolchain install 1.95 --profile minimal && rustup default 1.95
+      - uses: ./.github/actions/toolchains
       - uses: Swatinem/rust-cache@v2
       - run: cargo test --locked
 
@@ -35,12 +35,11 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        # The two suites have the tests that Debian's JDK and Python skip.
-        suite: ${{ fromJSON(inputs.suites || '["", "java-versions", "python-versions"]') }}
+        suite: ${{ fromJSON(inputs.suites || '[""]') }}
     runs-on: ubuntu-latest
     container:
-      # Debian 12 has no Wine 10.
-      image: rust:1.95-${{ matrix.suite == 'wine' && 'trixie' || 'bookworm' }}
+      # The builds of actions/setup-python need the glibc of the runner's Ubuntu. Debian 12 has no Wine 10.
+      image: python:3.15-${{ matrix.suite == 'wine' && 'trixie' || 'bookworm' }}
       # Fault injection creates network namespaces and mounts, and uses ptrace. `--init` reaps orphans.
       options: --privileged --init
     # 30 minutes, plus a build with a cold cache.
@@ -52,29 +51,23 @@ jobs:
           fetch-depth: 0
       # The checkout belongs to the runner's user, and the container runs as root.
       - run: git config --global --add safe.directory '*'
+      - name: Install rustup
+        shell: bash
+        run: |
+          curl --fail --silent --show-error https://sh.rustup.rs | sh -s -- -y --default-toolchain none
+          echo "$HOME/.cargo/bin" >>"$GITHUB_PATH"
+      - uses: ./.github/actions/toolchains
+        with:
+          tools: go node java gcc
       - uses: Swatinem/rust-cache@v2
         with:
           # Only main's cache is visible to other branches, and the repository's caches share one quota.
           save-if: ${{ github.ref == 'refs/heads/main' && !matrix.suite }}
-      - uses: actions/setup-node@v4
-        with:
-          node-version: 20
-      - uses: actions/setup-go@v5
-        with:
-          go-version: "1.26"
-          cache: false
-      # Debian's Python: the builds of actions/setup-python need the glibc of the runner's Ubuntu.
-      - run: apt-get update && apt-get install --yes --no-install-recommends python3-dev python3-venv
       - uses: taiki-e/install-action@v2
         with:
           tool: cargo-nextest
-      # Installs what Debian lacks, such as a newer JDK and Python.
-      - uses: mamba-org/setup-micromamba@v2
-        with:
-          micromamba-binary-path: /usr/local/bin/micromamba
-          init-shell: none
-      - if: matrix.suite == 'musl' || matrix.suite == 'wine'
-        run: rustup target add x86_64-unknown-linux-musl x86_64-pc-windows-gnu
+      - if: matrix.suite == 'musl' || matrix.suite == 'wine' || matrix.suite == 'macos'
+        run: rustup target add x86_64-unknown-linux-musl x86_64-pc-windows-gnu aarch64-apple-darwin
       - run: .ci/run ${{ matrix.suite }}
 
   # The binaries, linking the library into Go, and the README's test command. The other suites need Linux.
@@ -85,12 +78,10 @@ jobs:
     timeout-minutes: 90
     steps:
       - uses: actions/checkout@v4
-      - run: rustup toolchain install 1.95 --profile minimal && rustup default 1.95
-      - uses: Swatinem/rust-cache@v2
-      - uses: actions/setup-go@v5
+      - uses: ./.github/actions/toolchains
         with:
-          go-version: "1.26"
-          cache: false
+          tools: go
+      - uses: Swatinem/rust-cache@v2
       - run: cargo build --locked --package ticketing-server --package ticketing-cli --package ticketing-c
         timeout-minutes: 25
       - run: deploy/release/try.sh target/debug
@@ -117,7 +108,7 @@ jobs:
         shell: bash
     steps:
       - uses: actions/checkout@v4
-      - run: rustup toolchain install 1.95 --profile minimal && rustup default 1.95
+      - uses: ./.github/actions/toolchains
       - uses: Swatinem/rust-cache@v2
       - run: cargo build --locked --package ticketing-server --package ticketing-cli
         timeout-minutes: 35
@@ -132,16 +123,14 @@ jobs:
       TICKETING_PACKAGE_NAME: ${{ vars.TICKETING_PACKAGE_NAME || 'ticketing-lock' }}
     steps:
       - uses: actions/checkout@v4
-      - uses: actions/setup-go@v5
+      - uses: ./.github/actions/toolchains
         with:
-          go-version: "1.26"
-          cache: false
+          tools: python go node java
+          targets: x86_64-unknown-linux-musl,x86_64-pc-windows-gnu
       - name: Install tools
         run: |
-          rustup toolchain install 1.95 --profile minimal --target x86_64-unknown-linux-musl,x86_64-pc-windows-gnu
-          rustup default 1.95
           sudo apt-get update
-          sudo apt-get install --yes --no-install-recommends gcc-mingw-w64-x86-64-win32 help2man maven ruby
+          sudo apt-get install --yes --no-install-recommends gcc-mingw-w64-x86-64-win32 help2man ruby
       - uses: Swatinem/rust-cache@v2
       - run: cargo xtask dist build --profile unoptimized --target x86_64-unknown-linux-musl
       - run: cargo xtask dist build --profile unoptimized --target x86_64-pc-windows-gnu
@@ -166,3 +155,5 @@ jobs:
     steps:
       - uses: actions/checkout@v4
       - uses: EmbarkStudios/cargo-deny-action@v2
+        with:
+          rust-version: "1.100.0"

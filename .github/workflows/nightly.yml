@@ -24,6 +24,7 @@ jobs:
       host: ${{ steps.list.outputs.host }}
     steps:
       - uses: actions/checkout@v4
+      - uses: ./.github/actions/toolchains
       - id: list
         shell: bash
         run: |
@@ -53,20 +54,14 @@ jobs:
         with:
           persist-credentials: false
           fetch-depth: 0
-      - uses: actions/setup-go@b7ad1dad31e06c5925ef5d2fc7ad053ef454303e # v7.0.0
+      - uses: ./.github/actions/toolchains
         with:
-          go-version: "1.26"
-          cache: false
+          tools: python go node java gcc
+          targets: x86_64-unknown-linux-musl
       - name: Install tools
         run: |
-          rustup toolchain install 1.95 --profile minimal --target x86_64-unknown-linux-musl
-          rustup default 1.95
           sudo apt-get update
           sudo apt-get install --yes --no-install-recommends debian-archive-keyring
-      - name: Install micromamba, which provides Kubernetes
-        run: |
-          "$CONDA/bin/conda" create --yes --prefix ~/mamba --override-channels --channel conda-forge micromamba
-          sudo ln -s ~/mamba/bin/micromamba /usr/local/bin
       - run: git config --global --add safe.directory '*'
       - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" .ci/run "$SUITE"
 
@@ -81,6 +76,6 @@ jobs:
       - uses: actions/checkout@v4
       - run: |
           . tests/release/manual/blocks.sh
-          follow docs/install.md rust:1.95-alpine
+          follow docs/install.md rust:1.100-alpine
           follow docs/install.md "docker build" '/^docker build/!d'
           follow docs/install.md "docker run --detach"

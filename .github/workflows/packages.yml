@@ -40,9 +40,9 @@ jobs:
         env:
           TICKETING_PACKAGE_NAME: ${{ vars.TICKETING_PACKAGE_NAME || 'ticketing-lock' }}
         run: |
+          docker build --tag toolchains - <.github/alpine.Dockerfile
           docker run --rm --volume "$PWD:/clone" --workdir /clone --env CARGO_TARGET_DIR=/target \
-              --env TICKETING_PACKAGE_NAME rust:1.95-alpine sh -ec '
-              apk add bash build-base cmake git go maven npm openjdk21-jdk pkgconf python3 ruby ruby-ffi tar
+              --env TICKETING_PACKAGE_NAME toolchains sh -ec '
               git config --global --add safe.directory /clone
               cargo xtask dist check server c wheel npm go maven gem'
 
@@ -56,16 +56,14 @@ jobs:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           persist-credentials: false
-      - uses: actions/setup-go@b7ad1dad31e06c5925ef5d2fc7ad053ef454303e # v7.0.0
+      - uses: ./.github/actions/toolchains
         with:
-          go-version: "1.26"
-          cache: false
+          tools: python go java gcc
+          targets: x86_64-pc-windows-gnu
       - name: Install tools
         run: |
-          rustup toolchain install 1.95 --profile minimal --target x86_64-pc-windows-gnu
-          rustup default 1.95
           sudo apt-get update
-          sudo apt-get install --yes --no-install-recommends gcc-mingw-w64-x86-64-win32 maven
+          sudo apt-get install --yes --no-install-recommends gcc-mingw-w64-x86-64-win32
       - uses: Swatinem/rust-cache@6323deb102c322ba6fcbdcafc7e3dddab59af2b6 # v2.9.2
       - uses: actions/download-artifact@3e5f45b2cfb9172054b4087a40e8e0b5a5461e7c # v8.0.1
         with:
@@ -91,9 +89,9 @@ jobs:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           persist-credentials: false
-      - uses: actions/setup-python@5fda3b95a4ea91299a34e894583c3862153e4b97 # v7.0.0
+      - uses: ./.github/actions/toolchains
         with:
-          python-version: "3.12"
+          tools: python node java
       - uses: actions/download-artifact@3e5f45b2cfb9172054b4087a40e8e0b5a5461e7c # v8.0.1
         with:
           name: ${{ inputs.artifact }}
@@ -102,6 +100,5 @@ jobs:
         with:
           name: ${{ inputs.artifact }}-windows-tests
           path: windows-tests
-      # The runner has Node.js, and a JDK 17 as its default.
       - run: python tests/release/windows/check.py dist windows-tests
         timeout-minutes: 45

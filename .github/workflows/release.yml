@@ -52,16 +52,16 @@ jobs:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           persist-credentials: false
-      - uses: actions/setup-python@5fda3b95a4ea91299a34e894583c3862153e4b97 # v7.0.0
+      # The release files must not depend on the libraries of a newer GCC than the runner's.
+      - uses: ./.github/actions/toolchains
         with:
-          python-version: "3.12"
+          tools: python
+          targets: ${{ matrix.target }}
       - name: Check that the tag matches the version
         if: github.ref_type == 'tag'
         run: test "$GITHUB_REF_NAME" = "v$(cargo pkgid --package ticketing-server | sed 's/.*[#@]//')"
       - name: Install tools
         run: |
-          rustup toolchain install 1.95 --profile minimal --target "$TARGET"
-          rustup default 1.95
           if [ "$RUNNER_OS" = macOS ]; then
               brew install help2man gnu-tar
           elif [ "$RUNNER_OS" = Linux ]; then
@@ -93,7 +93,7 @@ jobs:
         if: endsWith(matrix.target, '-linux-musl')
         run: |
           sudo apt-get install --yes --no-install-recommends tzdata tzdata-legacy
-          sudo tests/release/manual/containers.sh "dist/native/$TARGET"
+          sudo env "PATH=$PATH" tests/release/manual/containers.sh "dist/native/$TARGET"
           deploy/docker/stage.sh "dist/native/$TARGET"
           version=$(. deploy/release/common.sh && workspace_version)
           docker build --file deploy/docker/Dockerfile --tag ticketing --tag "ticketing:$version" .
@@ -115,11 +115,9 @@ jobs:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           persist-credentials: false
-      - uses: actions/setup-go@b7ad1dad31e06c5925ef5d2fc7ad053ef454303e # v7.0.0
+      - uses: ./.github/actions/toolchains
         with:
-          go-version: "1.26"
-          cache: false
-      - run: rustup toolchain install 1.95 --profile minimal && rustup default 1.95
+          tools: python go node java
       - uses: actions/download-artifact@3e5f45b2cfb9172054b4087a40e8e0b5a5461e7c # v8.0.1
         with:
           pattern: target-*
@@ -158,17 +156,15 @@ jobs:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           persist-credentials: false
-      - uses: actions/setup-go@b7ad1dad31e06c5925ef5d2fc7ad053ef454303e # v7.0.0
+      - uses: ./.github/actions/toolchains
         with:
-          go-version: "1.26"
-          cache: false
-      - run: rustup toolchain install 1.95 --profile minimal && rustup default 1.95
+          tools: python go node java gcc
       - uses: actions/download-artifact@3e5f45b2cfb9172054b4087a40e8e0b5a5461e7c # v8.0.1
         with:
           name: dist
           path: dist
       - if: runner.os == 'Linux'
-        run: sudo apt-get update && sudo apt-get install --yes --no-install-recommends maven ruby ruby-ffi valgrind
+        run: sudo apt-get update && sudo apt-get install --yes --no-install-recommends ruby ruby-ffi valgrind
       - if: runner.os == 'macOS'
         run: gem install --user-install ffi
       - run: cargo xtask dist check ${{ matrix.packages }}

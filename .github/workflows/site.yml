@@ -19,17 +19,11 @@ jobs:
     timeout-minutes: 30
     steps:
       - uses: actions/checkout@v4
+      # The runner has Ruby. micromamba provides mdBook and Doxygen.
+      - uses: ./.github/actions/toolchains
+        with:
+          tools: python go node java micromamba
       - uses: Swatinem/rust-cache@v2
-      # The runner has Python, Node.js, Java with Maven, and Ruby.
-      - uses: actions/setup-go@v5
-        with:
-          go-version: "1.26"
-          cache: false
-      # For mdBook and Doxygen.
-      - uses: mamba-org/setup-micromamba@v2
-        with:
-          micromamba-binary-path: /usr/local/bin/micromamba
-          init-shell: none
       - run: cargo xtask site
       - uses: actions/upload-pages-artifact@v3
         with:
