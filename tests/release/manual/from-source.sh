@@ -67,7 +67,8 @@ cd "$work"
 block docs/sdks/c.md c "acquired, token" >program.c
 follow docs/sdks/building.md "cc -static"
 acquires_lock ./program
-printf '%s\n' "cmake_minimum_required(VERSION 3.16)" "project(program C)" "add_executable(program program.c)" >CMakeLists.txt
+printf '%s\n' "cmake_minimum_required(VERSION 4.4)" "project(program C)" "set(CMAKE_C_STANDARD 23)" \
+    "add_executable(program program.c)" >CMakeLists.txt
 block docs/sdks/c.md cmake find_package >>CMakeLists.txt
 cmake -B build -DCMAKE_PREFIX_PATH="$HOME/.local"
 cmake --build build

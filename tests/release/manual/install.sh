@@ -9,8 +9,8 @@
 #   npm     the client; also checks that a local tarball of the server is stripped
 #
 # BIN_DIR contains ticketing and ticketing-server, in any profile. The wheel and the npm package of the
-# server reuse them. Everything else is compiled without optimization into target/install, which persists
-# between runs. Requires git, binutils, Python with venv, Node.js, and access to the package registries.
+# server reuse them. Everything else is compiled without optimization into target/install, which each run
+# empties first. Requires git, binutils, Python with venv, Node.js, and access to the package registries.
 set -euo pipefail
 # The limit of one hour applies to every process that the script starts.
 [ "${1:-}" = --inside ] || exec timeout --kill-after 10 3600 "$0" --inside "$@" </dev/null
@@ -47,7 +47,7 @@ with ticketing.TicketBroker(sys.argv[1:]) as broker, broker.lock("seat:12", wait
     local wheel tag
     git clone --quiet "$pages" clone
     venv/bin/pip wheel --quiet --no-deps --wheel-dir wheels clone/bindings/python clone/packages/python
-    venv/bin/pip install --quiet 'auditwheel>=6.4,<7'
+    venv/bin/pip install --quiet 'auditwheel>=6.8,<7'
     for wheel in wheels/*.whl; do
         tag=$(venv/bin/auditwheel show "$wheel" | tr '\n' ' ' |
             sed -n 's/.*is  *consistent  *with  *the  *following  *platform  *tag:  *"\([^"]*\)".*/\1/p')
@@ -136,7 +136,7 @@ use_local_url="s|https://github.com/ticketing-lock/ticketing|file://$pages|"
 unset "${!TICKETING_@}"
 export TICKETING_PROGRAMS=$bin_dir CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-$pages/target}/install
 # Cargo assumes that a git checkout never changes, so it would reuse the crates of an earlier commit.
-rm -rf "$CARGO_TARGET_DIR"/release/.fingerprint/ticketing*
+rm -rf "$CARGO_TARGET_DIR"
 # The documented commands select the release profile. Its `strip` setting is under test; the optimizer is not.
 export CARGO_PROFILE_RELEASE_{OPT_LEVEL=0,LTO=off,CODEGEN_UNITS=16}
 export PIP_NO_CACHE_DIR=1 NPM_CONFIG_{AUDIT,FUND}=false

@@ -17,6 +17,8 @@ pages=$root && . tests/release/manual/blocks.sh
 version=$(sed -n 's/^#define TICKETING_VERSION "\(.*\)"/\1/p' bindings/c/include/ticketing.h)
 target=x86_64-pc-windows-gnu
 cc=x86_64-w64-mingw32-gcc
+# C23, by the name that MinGW-w64 also accepts before GCC 14.
+standard=-std=gnu2x
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 
@@ -40,11 +42,11 @@ build_c() {
     read -ra shared < <(PKG_CONFIG_PATH=$prefix/lib/pkgconfig pkg-config --cflags --libs ticketing)
     read -ra static < <(PKG_CONFIG_PATH=$prefix/lib/pkgconfig pkg-config --cflags --libs ticketing-static)
     shared+=("-I$root/bindings/c/tests" -l:libwinpthread.a) static+=("-I$root/bindings/c/tests" -l:libwinpthread.a)
-    $cc -o "$out/c-conformance.exe" -include "$root/tests/release/windows/getline.h" "$root/bindings/c/tests/conformance.c" \
-        "${shared[@]}"
-    $cc -o "$out/c-host.exe" "$root/tests/release/windows/host.c"
-    $cc -o "$out/c-thread-exit.exe" "$root/tests/release/windows/thread_exit.c" "${shared[@]}"
-    $cc -o "$out/c-plugin.dll" -shared "$root/tests/release/windows/plugin.c" "${static[@]}"
+    $cc $standard -o "$out/c-conformance.exe" -include "$root/tests/release/windows/getline.h" \
+        "$root/bindings/c/tests/conformance.c" "${shared[@]}"
+    $cc $standard -o "$out/c-host.exe" "$root/tests/release/windows/host.c"
+    $cc $standard -o "$out/c-thread-exit.exe" "$root/tests/release/windows/thread_exit.c" "${shared[@]}"
+    $cc $standard -o "$out/c-plugin.dll" -shared "$root/tests/release/windows/plugin.c" "${static[@]}"
 }
 
 build_go() {
