@@ -1,7 +1,5 @@
 """The sale with and without batching, with empty blocks and with orders in PostgreSQL."""
 
-from __future__ import annotations
-
 import subprocess
 import tempfile
 from dataclasses import dataclass

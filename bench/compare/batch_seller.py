@@ -1,7 +1,5 @@
 """One application process of `batch_sale.py`. Every system uses the queue and the SQL of examples/batching."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import functools

@@ -1,7 +1,5 @@
 """The comparison of client libraries: tasks acquire and release locks as fast as they can."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil
@@ -28,7 +26,7 @@ if go_worker := os.environ.get("COMPARE_GO_WORKER"):
 if java_worker := os.environ.get("COMPARE_JAVA_WORKER"):
     WORKERS["Java"] = ["java", "-jar", java_worker]
 
-TOOLCHAINS = {"Node": "Node 20.9 or newer with npm", "Go": "Go 1.26 or newer", "Java": "JDK 17 or newer with Maven"}
+TOOLCHAINS = {"Node": "Node 26 or newer with npm", "Go": "Go 1.27 or newer", "Java": "JDK 25 or newer with Maven"}
 
 
 @dataclass(frozen=True)

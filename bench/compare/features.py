@@ -1,7 +1,5 @@
 """The comparison of single features in Node.js, on loopback and on a network. `features.mjs` has the workloads."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import subprocess

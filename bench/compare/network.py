@@ -4,8 +4,6 @@ Each host is an anonymous network namespace with a TUN device, so it reaches onl
 this process. A thread forwards the packets, because many kernels lack netem.
 """
 
-from __future__ import annotations
-
 import contextlib
 import ctypes
 import fcntl

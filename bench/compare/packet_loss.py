@@ -1,7 +1,5 @@
 """Three durable nodes and their clients on separate hosts, while the leader's host loses packets."""
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import os

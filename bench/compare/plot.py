@@ -1,7 +1,5 @@
 """Plots one table as an SVG, with a panel for the rate and an equally large one for the wait."""
 
-from __future__ import annotations
-
 import html
 from collections.abc import Iterator
 

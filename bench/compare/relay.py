@@ -1,7 +1,5 @@
 """Adds a network's delay to a server on loopback. Unlike `network.py`, it needs no privileges, and loses no packets."""
 
-from __future__ import annotations
-
 import contextlib
 import select
 import socket

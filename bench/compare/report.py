@@ -1,7 +1,5 @@
 """Summarizes the rounds of each run, and formats them as Markdown tables."""
 
-from __future__ import annotations
-
 import math
 import statistics
 from collections import Counter

@@ -1,7 +1,5 @@
 """Computes the figures of one run from its output."""
 
-from __future__ import annotations
-
 from bisect import bisect, insort
 from collections import Counter
 from dataclasses import dataclass, field

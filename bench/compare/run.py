@@ -6,8 +6,6 @@
 Prints Markdown tables. Exits with 1 if a run failed, if a key had more holders than its limit, or if a check of the sale failed.
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import dataclasses

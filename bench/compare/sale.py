@@ -1,7 +1,5 @@
 """The opening of a sale: five application processes queue their buyers for one lock."""
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import json

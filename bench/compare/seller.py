@@ -3,8 +3,6 @@
 It prints a line when it is ready, and starts when it reads one. It appends each event to a shared trace.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import functools

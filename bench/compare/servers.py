@@ -1,7 +1,5 @@
 """Starts the compared servers on loopback ports, with their data in a temporary directory."""
 
-from __future__ import annotations
-
 import contextlib
 import secrets
 import signal

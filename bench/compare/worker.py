@@ -5,8 +5,6 @@
 Prints one line of JSON, which `results.py` reads. `worker.mjs` does the same in JavaScript.
 """
 
-from __future__ import annotations
-
 import argparse
 import base64
 import concurrent.futures

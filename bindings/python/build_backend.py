@@ -4,8 +4,6 @@ When pip invokes maturin, maturin skips its audit and tags the wheel `linux_x86_
 state the required glibc version. `pyproject.toml` has no setting that overrides this.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -31,7 +31,7 @@ def main(name: str, version: str, platform: str, sources: str, module: str, outp
         "packages": ["python/ticketing", "python/pytest_ticketing"],
         "force-include": {module: f"ticketing/_ticketing.{extension}"},
     }
-    pack(Path(sources, "bindings/python"), {"name": name, "version": version}, f"cp310-abi3-{platform}", client, output)
+    pack(Path(sources, "bindings/python"), {"name": name, "version": version}, f"cp315-abi3-{platform}", client, output)
 
     files = [program + suffix for program in ("ticketing-server", "ticketing")]
     programs = {str(Path(module).with_name(file)): file for file in files}

@@ -3,8 +3,6 @@
 The audit knows nothing about locks, shops or injected faults.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 
 from sqlalchemy import Engine, text

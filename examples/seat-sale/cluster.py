@@ -1,7 +1,5 @@
 """Child processes that never outlive this one, including a cluster of lock servers."""
 
-from __future__ import annotations
-
 import asyncio
 import ctypes
 import json
@@ -12,21 +10,19 @@ from asyncio.subprocess import PIPE, Process
 from collections.abc import AsyncIterator, Callable, Coroutine
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
-from typing import IO, Any, NamedTuple, TypeVar
+from typing import IO, Any, NamedTuple
 
 #: Timeout for any expected event. Generous, because the machine may be busy.
 TIMEOUT = 300.0
 
 PR_SET_PDEATHSIG = 1
 
-Found = TypeVar("Found")
-
 
 class Failed(Exception):
     """The demo could not run."""
 
 
-async def until(poll: Callable[[], Found | None], what: str) -> Found:
+async def until[Found](poll: Callable[[], Found | None], what: str) -> Found:
     """Polls until `poll` returns a true value, and returns that value."""
     end = asyncio.get_running_loop().time() + TIMEOUT
     while not (found := poll()):

@@ -1,7 +1,5 @@
 """Starts the shops and sends buyers to them."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import sys

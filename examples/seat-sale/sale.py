@@ -1,7 +1,5 @@
 """Sells the seats of an event under fault injection and audits the result. Run it with `cargo xtask demo`."""
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import signal

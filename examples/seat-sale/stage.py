@@ -1,7 +1,5 @@
 """The sale's environment: a database, a simulated bank, and a TCP proxy that can cut connections."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import random

@@ -3,8 +3,6 @@
 It uses no token, slot or queue position: those come from the mechanism under test.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections import defaultdict
 from dataclasses import dataclass

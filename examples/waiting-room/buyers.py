@@ -1,7 +1,5 @@
 """Buyers, who record what they observe for the audit."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from abc import ABC, abstractmethod

@@ -1,7 +1,5 @@
 """Runs a ticket sale with a virtual waiting room, kills the lock service's leader halfway, and audits the result."""
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import math

@@ -1,7 +1,5 @@
 """The state of the whole sale, as the page shows it."""
 
-from __future__ import annotations
-
 from math import inf
 from time import monotonic
 

@@ -1,7 +1,5 @@
 """The waiting room: a semaphore whose FIFO queue is stored in the lock service."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import suppress

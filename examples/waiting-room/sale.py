@@ -1,7 +1,5 @@
 """The scenario: the crowd queues, the doors open, and the leader is killed halfway through."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 import sqlite3
@@ -89,7 +87,7 @@ class Sale:
         broker = self.servers[0].room.broker
         async with await broker.acquire_all([server.room.key for server in self.servers]) as doors:
             doors.keep(MAX_WAIT_SECS)
-            arrivals = map(_arrive, self.crowd, [None, *self.crowd])
+            arrivals = map(_arrive, self.crowd, [None, *self.crowd], strict=False)
             await all_of(self._open(doors), self._kill_leader(), *arrivals)
         self.phase = "closing"
         if not all(visitor.is_done for visitor in self.visitors):

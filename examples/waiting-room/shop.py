@@ -1,7 +1,5 @@
 """Sells seats. A permit only limits the load, so each sale also locks its seat and fences its write."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 import sqlite3

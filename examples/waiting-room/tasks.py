@@ -1,7 +1,5 @@
 """Runs coroutines concurrently, and leaves none of them running."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Iterable
 

@@ -1,7 +1,5 @@
 """The web server. A visit lasts as long as its WebSocket, so closing the tab gives up the position or the permit."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

@@ -1,7 +1,5 @@
 """Hatch build hook that adds the server and CLI binaries to the wheel."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -6,8 +6,6 @@ The script stops the servers when stdin closes, so they do not outlive the calle
 binaries, not system services.
 """
 
-from __future__ import annotations
-
 import atexit
 import contextlib
 import ctypes

@@ -7,8 +7,6 @@ JSON with the fields of `ticketing bench --json`. The block is a `lock` with a f
 `BENCH_CALL` selects: `hold`, or `keep` for a `lock` with a time limit of an hour.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import json

@@ -5,8 +5,6 @@ traffic and the results. The async and blocking APIs each run every scenario.
 `CONFORMANCE_ONLY=text` runs only the cases whose name contains `text`.
 """
 
-from __future__ import annotations
-
 import asyncio
 import concurrent.futures
 import contextlib
@@ -18,7 +16,7 @@ import time
 import warnings
 from collections.abc import Callable, Coroutine
 from pathlib import Path
-from typing import Any, TypeAlias
+from typing import Any
 
 import ticketing
 
@@ -37,8 +35,8 @@ CASE_TIMEOUT_SECS = 120
 #: The calls that return a ticket.
 ACQUIRES = ("acquire", "try_acquire", "acquire_all")
 
-Line: TypeAlias = dict[str, Any]
-Held: TypeAlias = ticketing.Ticket | ticketing.Tickets
+type Line = dict[str, Any]
+type Held = ticketing.Ticket | ticketing.Tickets
 
 
 class Reply:
@@ -465,7 +463,7 @@ async def run_cases(server: str, table: str, language: str) -> list[Line]:
         async with slots:
             try:
                 verdict = await asyncio.wait_for(run_case(server, table, case, language), CASE_TIMEOUT_SECS)
-            except asyncio.TimeoutError:
+            except TimeoutError:
                 verdict = {"end": "failed", "why": f"timed out after {CASE_TIMEOUT_SECS} s"}
             return {"case": case, **verdict}
 

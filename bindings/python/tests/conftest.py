@@ -1,7 +1,5 @@
 """Shared fixtures, and hooks that run async tests on each event loop implementation."""
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """Real databases for the fencing tests: always SQLite, and the others if they are running."""
 
-from __future__ import annotations
-
 import json
 import os
 import sqlite3

@@ -1,11 +1,8 @@
 """Test helpers: the forms of a block, and the threads that outlive one."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import gc
-import importlib.metadata
 from collections.abc import Awaitable, Callable, Iterator
 from typing import Any
 
@@ -13,16 +10,12 @@ import anyio.from_thread
 import anyio.to_thread
 import pytest
 import ticketing
-from fastapi.concurrency import run_in_threadpool
 from support import Worker, eventually, is_free
 from test_asyncio import eventually_async
 
 #: Longer than `TIMEOUT`, so that only a release frees a lock.
 LEASE = 250
 FORMS = ["lock", "keep", "multiple", "campaign", "ticket"]
-
-#: Whether a task's cancellation waits for its AnyIO job, unless the call has `abandon_on_cancel`.
-ANYIO_DEFERS_CANCELLATION = tuple(map(int, importlib.metadata.version("anyio").split(".")[:2])) >= (4, 17)
 
 
 def block_of(broker: ticketing.TicketBroker, form: str) -> Any:
@@ -52,9 +45,7 @@ async def cancel_block(block: Any, body: Callable[[], Awaitable[object]], when: 
 
 def abandonable_job(worker: Worker) -> Awaitable[None]:
     """Returns an AnyIO job that a cancelled task leaves running."""
-    if ANYIO_DEFERS_CANCELLATION:
-        return anyio.to_thread.run_sync(worker, abandon_on_cancel=True)
-    return run_in_threadpool(worker)
+    return anyio.to_thread.run_sync(worker, abandon_on_cancel=True)
 
 
 def assert_held_until_finished(broker: ticketing.TicketBroker, worker: Worker) -> None:

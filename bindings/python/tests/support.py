@@ -1,7 +1,5 @@
 """Test helpers: real servers, subprocesses and polling."""
 
-from __future__ import annotations
-
 import concurrent.futures
 import contextlib
 import json
@@ -37,7 +35,7 @@ TIMEOUT = 60.0
 #: Command prefix that kills the child when this process exits, even on SIGKILL.
 KILL_WITH_PARENT = ["setpriv", "--pdeathsig", "KILL"] if shutil.which("setpriv") else []
 
-#: The start of the DeprecationWarning that Python 3.12 and newer emit when a process with any other thread forks.
+#: The start of the DeprecationWarning that Python emits when a process with any other thread forks.
 FORK_WARNING = "This process"
 
 

@@ -1,7 +1,5 @@
 """asyncio integration: task cancellation, closed loops and multiple loops."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import gc
@@ -88,7 +86,7 @@ async def test_timeout_racing_the_grant_leaks_no_lock(broker: ticketing.TicketBr
     for step in [*range(120), *(2**power for power in range(7, 17))]:
         try:
             ticket = await asyncio.wait_for(broker.acquire(key, lease=250), step * 0.000_1)
-        except (asyncio.TimeoutError, ticketing.TicketTimeout):
+        except (TimeoutError, ticketing.TicketTimeout):
             pass
         else:
             granted += 1

@@ -1,7 +1,5 @@
 """Every form of block sees a loss, and its lock is never released while its code may still run."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import Callable

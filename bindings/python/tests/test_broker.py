@@ -1,7 +1,5 @@
 """The async and blocking APIs against a real server."""
 
-from __future__ import annotations
-
 import asyncio
 import concurrent.futures
 import datetime

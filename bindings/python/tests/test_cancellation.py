@@ -1,11 +1,8 @@
 """A cancelled, stopped or lost block signals its tasks and threads."""
 
-from __future__ import annotations
-
 import asyncio
 import concurrent.futures
 import contextlib
-import sys
 import threading
 from collections.abc import Awaitable
 from typing import Any
@@ -95,7 +92,7 @@ async def test_loss_cannot_be_swallowed(server: Server, broker: ticketing.Ticket
                 pytest.fail("the block was not cancelled again")
     assert caught.value.loss_reason == "revoked"
     task = asyncio.current_task()
-    assert task is not None and (sys.version_info < (3, 11) or task.cancelling() == 0)
+    assert task is not None and task.cancelling() == 0
 
 
 async def test_stopped_block_is_cancelled_again_only_by_a_loss(server: Server, broker: ticketing.TicketBroker) -> None:
@@ -151,7 +148,7 @@ async def test_swallowed_advance_notice_is_repeated(broker: ticketing.TicketBrok
                     await asyncio.sleep(TIMEOUT)
             await asyncio.sleep(TIMEOUT)
     task = asyncio.current_task()
-    assert task is not None and (sys.version_info < (3, 11) or task.cancelling() == 0)
+    assert task is not None and task.cancelling() == 0
 
 
 def test_a_task_that_exits_does_not_strand_its_batch(broker: ticketing.TicketBroker) -> None:

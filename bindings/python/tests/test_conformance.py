@@ -1,7 +1,5 @@
 """The shared conformance scenarios, run with the async and the blocking API."""
 
-from __future__ import annotations
-
 import subprocess
 
 import conformance

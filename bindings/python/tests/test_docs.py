@@ -1,7 +1,5 @@
 """Runs every Python example in the documentation."""
 
-from __future__ import annotations
-
 import doctest
 import importlib
 import pkgutil
@@ -42,7 +40,7 @@ def test_snippet_runs(server: Server, snippet: str) -> None:
     stdout_of(python(re.sub(r"[\w.-]+:[56]225", server.address, snippet), TICKETING_SERVERS=server.address))
 
 
-# The tooz driver has no examples, and importing it needs Python 3.11 and loads eventlet.
+# The tooz driver has no examples, and importing it loads eventlet.
 MODULES = [info.name for info in pkgutil.walk_packages(ticketing.__path__, "ticketing.") if info.name != "ticketing.tooz"]
 
 

@@ -1,7 +1,5 @@
 """Leader election: campaigns as blocks and decorators, and watches as iterators."""
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The elector's task and thread. The conformance scenarios cover its campaigns."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import threading

@@ -1,13 +1,10 @@
 """Work that outlives its block or term is signalled before the release. The lifecycle test covers polling threads."""
 
-from __future__ import annotations
-
 import asyncio
 import concurrent.futures
 import contextlib
 import functools
 import io
-import sys
 import threading
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from typing import Any
@@ -54,7 +51,6 @@ async def test_failed_async_block_signals_first_and_keeps_its_error(broker: tick
     assert calls == [True] and ticket.is_lost() and not ticket.loss_only.is_lost() and is_free(broker, "k")
 
 
-@pytest.mark.skipif(sys.version_info < (3, 11), reason="cancellations are not counted")
 async def test_failed_async_block_does_not_swallow_a_cancellation(broker: ticketing.TicketBroker) -> None:
     async def fail() -> None:
         async with broker.lock("k") as ticket:

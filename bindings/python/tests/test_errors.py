@@ -1,7 +1,5 @@
 """Exception classes: one per error kind, and their attributes."""
 
-from __future__ import annotations
-
 import copy
 import pickle
 

@@ -1,13 +1,10 @@
 """The fencing helpers with each driver and library, against real databases."""
 
-from __future__ import annotations
-
 import asyncio
 import copy
 import json
 import pickle
 import sqlite3
-import sys
 import threading
 import time
 from collections.abc import Callable
@@ -645,7 +642,6 @@ def test_sqlalchemy_sqlite_transaction_modes(new_database: Callable[[str], Datab
     engine.dispose()
 
 
-@pytest.mark.skipif(sys.version_info < (3, 12), reason="requires Python 3.12")
 def test_sqlalchemy_rejects_an_autocommit_connection(new_database: Callable[[str], Database]) -> None:
     database = new_database("sqlite")
     database.run(fencing.schema("sqlite"))
@@ -675,7 +671,6 @@ async def test_sqlalchemy_with_asyncio(new_database: Callable[[str], Database]) 
     await engine.dispose()
 
 
-@pytest.mark.skipif(sys.version_info < (3, 12), reason="requires Python 3.12")
 def test_sqlite_autocommit_attribute(tmp_path: Any) -> None:
     connect: Any = sqlite3.connect
     connection = connect(tmp_path / "seats", autocommit=True)
@@ -690,8 +685,6 @@ def test_sqlite_autocommit_attribute(tmp_path: Any) -> None:
 @pytest.mark.parametrize("end", ["COMMIT", "ROLLBACK"])
 @pytest.mark.parametrize("bare", ["postgresql", "sqlite"], indirect=True)
 def test_rejection_discards_writes_if_the_driver_ignores_rollback(database: Database, end: str) -> None:
-    if database.name == "sqlite" and sys.version_info < (3, 12):
-        pytest.skip("requires Python 3.12")
     database.run(f"INSERT INTO ticketing_fence VALUES ('seat:12', '{DOMAIN}', '{9:020}')")
     connection: Any = database.connect() if database.name == "sqlite" else psycopg2.connect(database.url)
     connection.autocommit = True
@@ -709,7 +702,6 @@ def test_rejection_discards_writes_if_the_driver_ignores_rollback(database: Data
     connection.close()
 
 
-@pytest.mark.skipif(sys.version_info < (3, 12), reason="requires Python 3.12")
 @pytest.mark.parametrize("bare", ["sqlite"], indirect=True)
 def test_rejection_reopens_the_transaction_that_an_error_has_ended(database: Database) -> None:
     connection: Any = database.connect()

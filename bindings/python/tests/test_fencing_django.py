@@ -1,7 +1,5 @@
 """Fencing with Django. Its settings are process-wide, so each database runs in a subprocess."""
 
-from __future__ import annotations
-
 import json
 
 from fences import Database, port

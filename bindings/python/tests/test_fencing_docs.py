@@ -1,7 +1,5 @@
 """docs/reference/fence-table.md has working SQL, and so do the manual's fencing recipes."""
 
-from __future__ import annotations
-
 import itertools
 import socket
 from collections.abc import Callable

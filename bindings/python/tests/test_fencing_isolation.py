@@ -1,7 +1,5 @@
 """Which fencing patterns are safe at each isolation level, tested with a paused holder."""
 
-from __future__ import annotations
-
 import random
 import sqlite3
 import threading

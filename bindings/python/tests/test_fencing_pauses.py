@@ -1,7 +1,5 @@
 """On PostgreSQL, a guard terminates a paused transaction that it supersedes, and no other."""
 
-from __future__ import annotations
-
 import time
 import uuid
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The guard for any PostgreSQL library, and the errors that point to it."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import warnings

@@ -1,7 +1,5 @@
 """After a guard, a SQLAlchemy session shows the previous holder's writes or warns, and keeps its pending changes."""
 
-from __future__ import annotations
-
 import asyncio
 import pickle
 import warnings

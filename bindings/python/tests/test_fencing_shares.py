@@ -1,7 +1,5 @@
 """Writers, readers and permits that use one fence concurrently."""
 
-from __future__ import annotations
-
 import itertools
 import os
 import random

@@ -1,7 +1,5 @@
 """On MariaDB and MySQL, a guard rejects an outdated snapshot, and a transaction that has ended."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pymysql

@@ -1,12 +1,11 @@
 """Forking: a client reconnects in the child, tickets stay with the parent, and the parent is unaffected."""
 
-from __future__ import annotations
-
 import os
 import signal
 import socket
 import sys
 import textwrap
+from pathlib import Path
 
 import pytest
 import ticketing
@@ -337,28 +336,39 @@ def test_child_logs_and_releases_at_exit(server: Server, broker: ticketing.Ticke
     stdout_of(python(body, server.address, prelude=FORK_PRELUDE))
 
 
-def test_multiprocessing_worker_releases_after_its_threads_finish(server: Server) -> None:
-    """These workers do not run `atexit` hooks."""
-    body = """
-    import multiprocessing
-    broker = ticketing.connect(sys.argv[1])
+@pytest.mark.parametrize(
+    ("method", "preload"), [("fork", []), ("spawn", []), *(("forkserver", it) for it in ([], ["ticketing"], ["jobs"]))], ids=str
+)
+def test_multiprocessing_worker_releases_after_its_threads_finish(
+    server: Server, tmp_path: Path, method: str, preload: list[str]
+) -> None:
+    jobs = f"""
+    import threading, ticketing
+    broker = ticketing.connect("{server.address}")
     tickets = []
 
     def acquire_late():
         threading.main_thread().join()
         tickets.append(broker.acquire_sync("late", lease=250))
+        print("acquired")
 
     def work():
         tickets.append(broker.acquire_sync("early", lease=250))
         threading.Thread(target=acquire_late).start()
-
-    worker = multiprocessing.get_context("fork").Process(target=work)
+    """
+    (tmp_path / "jobs.py").write_text(textwrap.dedent(jobs))
+    script = f"""
+    import multiprocessing, sys
+    sys.path.insert(0, sys.argv[1])
+    import jobs
+    multiprocessing.set_forkserver_preload({preload})
+    worker = multiprocessing.get_context("{method}").Process(target=jobs.work)
     worker.start()
     worker.join()
-    assert worker.exitcode == 0 and is_free(broker, "early") and is_free(broker, "late")
-    broker.close_sync()
+    assert worker.exitcode == 0
     """
-    stdout_of(python(body, server.address, prelude=FORK_PRELUDE))
+    assert stdout_of(python(script, str(tmp_path))) == "acquired\n"
+    assert server.held() == 0
 
 
 def test_killed_waiter_leaves_the_queue_although_its_child_lives(

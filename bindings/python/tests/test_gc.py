@@ -1,7 +1,5 @@
 """Garbage collection of tickets and brokers."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import warnings

@@ -1,7 +1,5 @@
 """Grants as JSON, and their adoption."""
 
-from __future__ import annotations
-
 import dataclasses
 import json
 import pickle

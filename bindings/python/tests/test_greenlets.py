@@ -1,7 +1,5 @@
 """gevent and eventlet: a call blocks only the calling greenlet."""
 
-from __future__ import annotations
-
 import pytest
 from support import Server, python, stdout_of
 

@@ -1,7 +1,5 @@
 """Code that reads the stack or a private API fails safe when the interpreter or another project changes."""
 
-from __future__ import annotations
-
 import types
 
 import pytest
@@ -61,24 +59,6 @@ def test_unusable_anyio_does_not_affect_blocks(server: Server, change: str) -> N
         asyncio.run(main())
     """
     stdout_of(python(script, server.address))
-
-
-def test_worker_without_an_exit_hook_keeps_its_lock(server: Server, broker: ticketing.TicketBroker) -> None:
-    script = """
-        import multiprocessing, multiprocessing.util, sys, ticketing
-
-        def work():
-            global broker, ticket
-            del multiprocessing.util.Finalize
-            broker = ticketing.connect(sys.argv[1])
-            ticket = broker.acquire_sync("k", lease=250)
-
-        worker = multiprocessing.get_context("fork").Process(target=work)
-        worker.start()
-        worker.join()
-    """
-    assert "close the client before this worker exits" in python(script, server.address).stderr
-    assert not is_free(broker, "k")
 
 
 def test_discarded_ticket_stays_held_without_stack_frames(

@@ -1,7 +1,5 @@
 """What the Python layer adds to `hold`, `try_hold` and `from_env`. The conformance scenarios cover the rest."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging
@@ -10,7 +8,7 @@ import threading
 import time
 from collections.abc import AsyncIterator
 from pathlib import Path
-from typing import Any
+from typing import Any, assert_type
 
 import pytest
 import ticketing
@@ -19,7 +17,6 @@ from support import TIMEOUT, Proxy, Server, eventually, is_free, join, on_thread
 from test_asyncio import eventually_async
 from ticketing import SKIPPED, Ticket, TicketBroker, TicketNotHeld, Tickets, _workers
 from ticketing._loop import loop_mailbox
-from typing_extensions import assert_type
 
 #: The ways in which a block can end. Only the first makes its exit release the lock.
 ENDINGS = ["return", "early release", "inner block"]

@@ -1,7 +1,5 @@
 """Input validation: invalid values are rejected before anything is sent, and never clamped."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import copy

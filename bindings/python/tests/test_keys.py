@@ -1,7 +1,5 @@
 """Which objects are one key, and which are lists of keys."""
 
-from __future__ import annotations
-
 import asyncio
 import collections
 from collections.abc import Callable, Iterator

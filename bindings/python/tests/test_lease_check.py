@@ -1,7 +1,5 @@
 """A ticket is released instead of returned if its caller resumes too long after the grant."""
 
-from __future__ import annotations
-
 import asyncio
 import ctypes
 import time

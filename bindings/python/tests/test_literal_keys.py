@@ -1,7 +1,5 @@
 """A decorator does not format its key, and warns if the key looks like a template."""
 
-from __future__ import annotations
-
 import pytest
 import ticketing
 

@@ -1,12 +1,10 @@
 """`lock()` as a context manager and decorator: results, signatures and warnings."""
 
-from __future__ import annotations
-
 import asyncio
+import contextlib
 import functools
 import inspect
 import re
-import sys
 import typing
 import warnings
 from collections.abc import Callable
@@ -119,7 +117,7 @@ async def test_decorator_hides_the_ticket_parameter(broker: ticketing.TicketBrok
         """Writes a report."""
         return title * pages
 
-    assert str(inspect.signature(report)) == "(title: 'str', *, pages: 'int' = 1) -> 'str'"
+    assert str(inspect.signature(report)) == "(title: str, *, pages: int = 1) -> str"
     assert typing.get_type_hints(report) == {"title": str, "pages": int, "return": str}
     assert inspect.iscoroutinefunction(report)
     assert (report.__name__, report.__doc__) == ("report", "Writes a report.")
@@ -221,6 +219,15 @@ def test_truth_test_of_an_unawaited_acquire_raises(broker: ticketing.TicketBroke
             bool(acquire)
 
 
+@pytest.mark.parametrize("name", ["acquire", "try_acquire", "acquire_all", "hold.acquire"])
+def test_logging_a_task_does_not_affect_its_acquire(broker: ticketing.TicketBroker, name: str) -> None:
+    with contextlib.closing(asyncio.new_event_loop()) as loop:
+        task = loop.create_task(UNAWAITED[name](broker))
+        assert "acquire" in repr(task)
+        loop.run_until_complete(task).release_sync()
+        assert "acquire" in repr(task)
+
+
 def test_truth_test_of_a_block_raises(broker: ticketing.TicketBroker) -> None:
     for block in broker.hold("k"), broker.lock(["k"], wait=0), broker.campaign("k", "a"), broker.try_hold("k"):
         with pytest.raises(TypeError, match="alone acquires nothing: use `with broker"):
@@ -230,14 +237,11 @@ def test_truth_test_of_a_block_raises(broker: ticketing.TicketBroker) -> None:
 @pytest.mark.parametrize("name", ["try_acquire", "hold.acquire"])
 async def test_unawaited_acquire_is_a_coroutine(broker: ticketing.TicketBroker, name: str) -> None:
     acquire = functools.partial(UNAWAITED[name], broker)
-    task = asyncio.create_task(acquire())
-    assert "acquire" in repr(task)
-    await (await task).release()
+    await (await asyncio.create_task(acquire())).release()
     await (await asyncio.gather(acquire()))[0].release()
     await (await asyncio.wait_for(acquire(), TIMEOUT)).release()
 
 
-@pytest.mark.skipif(sys.version_info < (3, 12), reason="requires inspect.markcoroutinefunction")
 def test_unscoped_acquire_can_be_patched() -> None:
     with mock.patch.object(ticketing.Lock, "acquire") as patched:
         assert isinstance(patched, mock.AsyncMock)

@@ -1,7 +1,5 @@
 """Checks what the migration page claims of its snippets. test_unscoped.py covers `DistributedLock`."""
 
-from __future__ import annotations
-
 import concurrent.futures
 import types
 from typing import Any

@@ -1,7 +1,5 @@
 """Multi-key locks: Python types, blocks, garbage collection and fork."""
 
-from __future__ import annotations
-
 import asyncio
 import copy
 import pickle

@@ -1,7 +1,5 @@
 """Spans and metrics, as the OpenTelemetry SDK exports them."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from typing import Any

@@ -1,7 +1,5 @@
 """Installs the wheel in a fresh environment outside the source tree and uses it there."""
 
-from __future__ import annotations
-
 import os
 import platform
 import re
@@ -64,9 +62,9 @@ def test_wheel_contents() -> None:
         metadata = next(name for name in names if name.endswith("METADATA"))
         text = wheel.read(metadata).decode()
     assert all("extra ==" in line for line in text.splitlines() if line.startswith("Requires-Dist"))
-    assert "cp310-abi3" in WHEEL
+    assert "cp315-abi3" in WHEEL
     assert f"\nVersion: {ticketing.__version__}\n" in text
-    assert "\nRequires-Python: >=3.10\n" in text
+    assert "\nRequires-Python: >=3.15\n" in text
     assert "ticketing/py.typed" in names and "ticketing/_ticketing.pyi" in names
     assert not [name for name in names if "tests/" in name or "bench" in name]
     assert f"\nRequires-Dist: ticketing-server=={ticketing.__version__} ; extra == 'server'\n" in text
@@ -76,7 +74,6 @@ def test_version_matches_the_workspace() -> None:
     workspace = (ROOT / "Cargo.toml").read_text()
     found = re.search(r'^version = "(.*)"$', workspace, re.MULTILINE)
     assert found is not None and found[1] == ticketing.__version__
-    assert sys.version_info >= (3, 10)
 
 
 def test_the_error_on_an_unsupported_platform_names_it(tmp_path: Path) -> None:

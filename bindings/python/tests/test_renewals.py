@@ -1,11 +1,8 @@
 """Lease renewal: one-off, automatic until release, and automatic for the duration of a block."""
 
-from __future__ import annotations
-
 import asyncio
 import ctypes
 import datetime
-import sys
 import threading
 import time
 from collections.abc import Callable
@@ -262,7 +259,7 @@ async def test_block_is_cancelled_when_its_lock_is_lost(broker: ticketing.Ticket
     # The task continues and can still be cancelled.
     await asyncio.sleep(0)
     task = asyncio.current_task()
-    assert task is not None and (sys.version_info < (3, 11) or task.cancelling() == 0)
+    assert task is not None and task.cancelling() == 0
     with pytest.raises(asyncio.TimeoutError):
         await asyncio.wait_for(asyncio.sleep(TIMEOUT), 0.01)
 
@@ -279,7 +276,7 @@ async def test_external_cancellation_of_a_block_propagates(broker: ticketing.Tic
                 asyncio.current_task().cancel()  # type: ignore[union-attr]
                 await asyncio.sleep(0)
 
-    for is_lost in (False, True) if sys.version_info >= (3, 11) else (False,):
+    for is_lost in False, True:
         with pytest.raises(asyncio.CancelledError):
             await asyncio.create_task(work(is_lost))
 

@@ -1,7 +1,5 @@
 """Application servers and task queues, with their various process, thread and fork models."""
 
-from __future__ import annotations
-
 import concurrent.futures
 import os
 import sys
@@ -57,8 +55,7 @@ UWSGI = [
     "--master --lazy-apps",
     "--master --lazy-apps --enable-threads",
     "--master --threads 4",
-    # On newer versions, the first option crashes the workers of any application.
-    "--master " + ("--py-call-osafterfork" if sys.version_info < (3, 13) else "--py-call-uwsgi-fork-hooks"),
+    "--master --py-call-uwsgi-fork-hooks",
 ]
 
 

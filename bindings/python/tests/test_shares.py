@@ -1,7 +1,5 @@
 """Shared locks, semaphores and long waits: their options reach the core from every form of acquire."""
 
-from __future__ import annotations
-
 import asyncio
 import datetime
 from typing import Any

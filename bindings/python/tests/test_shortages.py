@@ -1,7 +1,5 @@
 """A lack of threads or descriptors in the Python layer is reported by its cause, and the client recovers."""
 
-from __future__ import annotations
-
 import pytest
 from support import Server, python, stdout_of
 from test_greenlets import PATCHES
@@ -100,7 +98,7 @@ SCRIPTS = {
     "anyio": """
         async def main():
             await broker.wait_ready()
-            import anyio._backends
+            del sys.modules["anyio"]
             with rejected(no_descriptors):
                 async with broker.lock("k"):
                     pass
@@ -122,7 +120,9 @@ SCRIPTS = {
 
 @pytest.mark.parametrize("name", SCRIPTS)
 def test_shortage_is_reported_and_ends(server: Server, name: str) -> None:
-    stdout_of(python(SCRIPTS[name], server.address, prelude=PRELUDE + ("" if name == "log" else CONNECT)))
+    # The client would load AnyIO before the shortage.
+    setup = {"log": "", "anyio": "sys.modules['anyio'] = None" + CONNECT}.get(name, CONNECT)
+    stdout_of(python(SCRIPTS[name], server.address, prelude=PRELUDE + setup))
 
 
 def test_greenlet_elector_starts_after_a_shortage(server: Server) -> None:

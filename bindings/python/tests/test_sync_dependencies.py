@@ -1,7 +1,5 @@
 """A sync block that spans several jobs, as in a FastAPI dependency, outlasts them and is then released."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import gc
@@ -49,7 +47,7 @@ async def test_sync_dependency_outlasts_its_handler(broker: ticketing.TicketBrok
 async def test_dropped_dependency_outlasts_its_handler(
     broker: ticketing.TicketBroker, worker: Worker, form: str, closer: str
 ) -> None:
-    """FastAPI 0.141 never ends the dependency of a cancelled request, so its generator is closed anywhere."""
+    """A framework can drop the dependency of a cancelled request, so its generator is closed anywhere."""
     generators: list[Any] = []
     may_close, has_closed = threading.Event(), threading.Event()
 
@@ -187,14 +185,13 @@ async def test_outer_block_outlasts_a_job_after_an_inner_one_changed_threads(
     assert_held_until_finished(broker, worker)
 
 
-def test_first_dependency_outlasts_its_handler_if_anyio_is_imported_late(server: Server) -> None:
+def test_first_dependency_outlasts_its_handler_if_its_job_creates_the_client(server: Server) -> None:
     script = f"""
-        import asyncio, sys, threading, pytest, ticketing
-        assert "anyio" not in sys.modules
-        broker = ticketing.connect("{server.address}")
-        import anyio.to_thread
+        import asyncio, threading, anyio.to_thread, pytest, ticketing
 
         def dependency():
+            global broker
+            broker = ticketing.connect("{server.address}")
             with broker.lock("k", lease={LEASE}):
                 yield
 
@@ -221,7 +218,7 @@ def test_first_dependency_outlasts_its_handler_if_anyio_is_imported_late(server:
 
 
 async def test_closed_generator_ignores_an_earlier_job(broker: ticketing.TicketBroker, worker: Worker) -> None:
-    def generator() -> Generator[None, None, None]:
+    def generator() -> Generator[None]:
         with block_of(broker, "lock"):
             yield
 
@@ -253,7 +250,7 @@ async def test_waiters_in_sync_dependencies_do_not_starve_the_holder(broker: tic
     await asyncio.gather(*(request(f"own:{number}", "k") for number in range(6)))
 
 
-def dependency_of(broker: ticketing.TicketBroker, form: str) -> Generator[Any, None, None]:
+def dependency_of(broker: ticketing.TicketBroker, form: str) -> Generator[Any]:
     with block_of(broker, form) as ticket:
         yield ticket
 

@@ -1,7 +1,5 @@
 """The pytest fixtures and their server, exercised from standalone user projects."""
 
-from __future__ import annotations
-
 import os
 import signal
 import socket

@@ -1,7 +1,5 @@
 """Threads, signals and interpreter shutdown."""
 
-from __future__ import annotations
-
 import itertools
 import os
 import random

@@ -1,7 +1,5 @@
 """`try_lock` skips on contention for its own lock, and on nothing else."""
 
-from __future__ import annotations
-
 import asyncio
 import inspect
 

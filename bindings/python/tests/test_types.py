@@ -1,7 +1,5 @@
 """The type annotations are complete and correct."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

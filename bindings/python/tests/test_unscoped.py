@@ -1,7 +1,5 @@
 """What the Python layer adds to an unscoped hold. The conformance scenarios cover its renewal and outcome."""
 
-from __future__ import annotations
-
 import asyncio
 import concurrent.futures
 import gc
@@ -9,7 +7,7 @@ import threading
 import time
 import weakref
 from collections.abc import Callable
-from typing import Any
+from typing import Any, assert_type
 from unittest import mock
 
 import pytest
@@ -17,7 +15,6 @@ import ticketing
 from support import TIMEOUT, Server, block, eventually, is_free, join, on_threads, python, stdout_of
 from test_asyncio import eventually_async
 from ticketing import Ticket, TicketBroker, TicketNotHeld, Tickets
-from typing_extensions import assert_type
 
 
 def test_hold_outlives_its_loop(broker: TicketBroker, key: str, new_loop: Callable[[], asyncio.AbstractEventLoop]) -> None:

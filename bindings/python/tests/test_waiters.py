@@ -72,9 +72,8 @@ async def test_foreign_driver(broker, key, wait):
     assert is_free(broker, key)
 
 
-@pytest.mark.parametrize("task_type", [asyncio.Task, asyncio.tasks._PyTask])
 @pytest.mark.parametrize("is_debug", [False, True])
-async def test_task_keeps_its_context_and_cancellation_message(broker, key, task_type, is_debug):
+async def test_task_keeps_its_context_and_cancellation_message(broker, key, is_debug):
     asyncio.get_running_loop().set_debug(is_debug)
     variable, is_waiting = contextvars.ContextVar("variable"), asyncio.Semaphore(0)
 
@@ -87,7 +86,7 @@ async def test_task_keeps_its_context_and_cancellation_message(broker, key, task
         return variable.get(), cancelled.value.args
 
     async with broker.lock(key):
-        tasks = [task_type(wait(number)) for number in range(5)]
+        tasks = [asyncio.create_task(wait(number)) for number in range(5)]
         for _ in tasks:
             await is_waiting.acquire()
         for task in tasks:

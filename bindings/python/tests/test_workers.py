@@ -1,7 +1,5 @@
 """The lock of an async block is held exactly as long as its executor jobs run."""
 
-from __future__ import annotations
-
 import asyncio
 import concurrent.futures
 import contextlib
@@ -10,7 +8,7 @@ import multiprocessing
 import socket
 import sys
 import weakref
-from collections.abc import Awaitable, Iterator
+from collections.abc import Iterator
 from typing import Any
 
 import anyio.from_thread
@@ -19,15 +17,15 @@ import pytest
 import ticketing
 from fastapi.concurrency import contextmanager_in_threadpool, run_in_threadpool
 from holders import (
-    ANYIO_DEFERS_CANCELLATION,
     FORMS,
+    LEASE,
     abandonable_job,
     assert_held_until_finished,
     block_of,
     cancel_block,
     no_automatic_collection,
 )
-from support import TIMEOUT, Server, Worker, eventually, is_free
+from support import TIMEOUT, Server, Worker, eventually, is_free, python, stdout_of
 from test_asyncio import eventually_async
 from ticketing import _workers
 
@@ -181,13 +179,10 @@ async def test_inner_block_that_outlives_the_outer_one_waits_for_its_worker(
     assert_held_until_finished(broker, worker)
 
 
-@pytest.mark.parametrize("how", ["anyio", "fastapi", "wait_for", "scope"])
+@pytest.mark.parametrize("how", ["anyio", "wait_for", "scope"])
 async def test_lock_outlasts_an_anyio_worker(broker: ticketing.TicketBroker, worker: Worker, how: str) -> None:
     async def body() -> None:
-        if how == "anyio":
-            call: Awaitable[None] = anyio.to_thread.run_sync(worker, abandon_on_cancel=ANYIO_DEFERS_CANCELLATION)
-        else:
-            call = abandonable_job(worker)
+        call = abandonable_job(worker)
         await (asyncio.wait_for(call, TIMEOUT) if how == "wait_for" else call)
 
     if how == "scope":
@@ -200,8 +195,43 @@ async def test_lock_outlasts_an_anyio_worker(broker: ticketing.TicketBroker, wor
     assert_held_until_finished(broker, worker)
 
 
+@pytest.mark.parametrize(
+    ("statement", "run_sync"),
+    [
+        ("lazy import anyio", "anyio.to_thread.run_sync"),
+        ("lazy import fastapi", "fastapi.concurrency.run_in_threadpool"),
+    ],
+    ids=["anyio", "fastapi"],
+)
+def test_lock_outlasts_an_anyio_worker_after_a_lazy_import(server: Server, statement: str, run_sync: str) -> None:
+    script = f"""
+        import asyncio, sys, threading, ticketing
+        {statement}
+
+        async def hold():
+            async with broker.lock("k", lease={LEASE}):
+                # The shield abandons the job, where AnyIO would defer the cancellation.
+                await asyncio.shield({run_sync}(lambda: started.set() or finish.wait({TIMEOUT})))
+
+        async def main():
+            task = asyncio.create_task(hold())
+            await asyncio.to_thread(started.wait)
+            task.cancel()
+            await asyncio.wait([task])
+            print("holders", (await broker.status("k")).holders)
+            finish.set()
+            await (await broker.acquire("k")).release()
+
+        started, finish = threading.Event(), threading.Event()
+        assert "anyio" not in sys.modules
+        with ticketing.connect(sys.argv[1]) as broker:
+            asyncio.run(main())
+    """
+    assert stdout_of(python(script, server.address)) == "holders 1\n"
+
+
 @pytest.mark.parametrize("is_dependency", [False, True], ids=["block", "dependency"])
-async def test_lock_outlasts_a_job_whether_or_not_anyio_defers_the_cancellation(
+async def test_lock_outlasts_a_job_whose_cancellation_anyio_defers(
     broker: ticketing.TicketBroker, worker: Worker, is_dependency: bool
 ) -> None:
     @contextlib.contextmanager
@@ -216,8 +246,8 @@ async def test_lock_outlasts_a_job_whether_or_not_anyio_defers_the_cancellation(
     task = asyncio.create_task(hold())
     await eventually_async(worker.started.is_set)
     task.cancel()
-    await asyncio.wait([task], timeout=0.2 if ANYIO_DEFERS_CANCELLATION else TIMEOUT)
-    assert task.done() != ANYIO_DEFERS_CANCELLATION and not is_free(broker, "k")
+    await asyncio.wait([task], timeout=0.2)
+    assert not task.done() and not is_free(broker, "k")
     worker.finish.set()
     await eventually_async(task.cancelled)
     # The task's traceback would keep an unfinished dependency alive.

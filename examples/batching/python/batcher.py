@@ -8,7 +8,6 @@ import logging
 import time
 from collections.abc import Awaitable, Callable
 from itertools import islice
-from typing import Generic, TypeVar
 
 from ticketing import Ticket, TicketBroker
 
@@ -18,15 +17,12 @@ WAIT_SECS, LEASE_SECS = 15, 10
 # penalty off, and the batcher pauses while it exceeds the allowance, which covers one hung write.
 SLOW_SECS, PENALTY_FACTOR, MIN_PENALTY_SECS, ALLOWANCE_SECS = 1, 5, 0.5, 45
 
-Item = TypeVar("Item")
-Result = TypeVar("Result")
-
 
 class Paused(Exception):
     """The item was not written, because this process's recent batches failed or were slow."""
 
 
-class Batcher(Generic[Item, Result]):
+class Batcher[Item, Result]:
     """`write` commits the items in one fenced transaction, and returns a result for each, in order."""
 
     def __init__(

@@ -1,7 +1,5 @@
 """Fixtures that run a copy of each example with its own lock server and database."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import signal

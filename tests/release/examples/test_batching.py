@@ -5,8 +5,6 @@ The write of the order `hang` never returns, and ignores cancellation. The write
 `skip SECS` advances the batcher's clock, as does the write of `takes:SECS:OUTCOME`. `check JSON` validates an order ID.
 """
 
-from __future__ import annotations
-
 import itertools
 import json
 import os

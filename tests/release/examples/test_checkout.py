@@ -3,8 +3,6 @@
 Every test ends with an audit, which compares the database with the charges of the payment provider.
 """
 
-from __future__ import annotations
-
 import itertools
 import json
 import os

@@ -1,7 +1,5 @@
 """The comparison benchmark runs with the installed systems and detects a broken lock."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """Note numbers stay gapless, even if the printer jams while a program holds the lock."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """Cron starts the report on every host. It is produced once a night, and no spurious mail is sent."""
 
-from __future__ import annotations
-
 import psycopg
 from conftest import BLOCKED, Example, Machine
 from idle_timeout import REQUIRE_IDLE_TIMEOUT

@@ -1,7 +1,5 @@
 """One relay is active despite crashes and pauses, and messages are sent once and in order."""
 
-from __future__ import annotations
-
 import subprocess
 
 import psycopg

@@ -1,7 +1,5 @@
 """A task that is delivered more than once pays the carrier once."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import psycopg

@@ -1,7 +1,5 @@
 """Two instances of each shop, copied out of the repository and installed from the release files, keep an exact stock."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

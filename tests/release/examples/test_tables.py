@@ -1,7 +1,5 @@
 """Each example's fence table matches the schema that the fencing helpers require."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

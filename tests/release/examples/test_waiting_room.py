@@ -1,7 +1,5 @@
 """The waiting room: the full sale in a browser, each injected fault, visitors who leave, and the audit's rules."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import re

@@ -6,8 +6,6 @@ DIST is the output of `cargo xtask dist package`, and PROGRAMS that of `build.sh
 Node.js and Java in PATH, and no network. `CONFORMANCE_ONLY=text` selects the cases whose name contains `text`.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

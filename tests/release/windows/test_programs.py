@@ -1,7 +1,5 @@
 """The behaviour of the CLI and the server that is specific to Windows. check.py runs this with the installed wheels."""
 
-from __future__ import annotations
-
 import ctypes
 import os
 import shutil

@@ -1,7 +1,5 @@
 """The behaviour of the Python SDK that is specific to Windows. check.py runs this with the installed wheels."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import signal

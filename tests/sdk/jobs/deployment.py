@@ -1,7 +1,5 @@
 """A cluster, Redis, a producer and workers, which run the programs of docs/sdks/recipes.md."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

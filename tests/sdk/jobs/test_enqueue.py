@@ -1,7 +1,5 @@
 """The manual's `enqueue`, with a credential that has only the right `acquire` on one prefix."""
 
-from __future__ import annotations
-
 import secrets
 import subprocess
 import sys

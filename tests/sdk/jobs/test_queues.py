@@ -1,7 +1,5 @@
 """Counts the work that the daily and the queued recipe finish on real queues."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import os
@@ -9,7 +7,7 @@ import signal
 import time
 from collections import Counter
 from collections.abc import Callable, Iterator
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
@@ -215,8 +213,8 @@ def test_late_firing_keeps_its_date_through_a_restart(app: Deployment) -> None:
 
 @pytest.mark.parametrize("app", ["celery"], indirect=True)
 def test_beat_sends_the_date_of_the_latest_firing(app: Deployment) -> None:
-    started = datetime.now(timezone.utc)
+    started = datetime.now(UTC)
     app.send("beat", "invoices")
     app.drain()
     (date,) = app.values("finished", "item")
-    assert started - timedelta(days=1) < datetime.fromisoformat(f"{date}T02:00+00:00") <= datetime.now(timezone.utc)
+    assert started - timedelta(days=1) < datetime.fromisoformat(f"{date}T02:00+00:00") <= datetime.now(UTC)

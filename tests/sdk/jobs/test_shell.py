@@ -1,14 +1,12 @@
 """The manual's once-a-day script and its crontab."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re
 import signal
 import time
 from collections.abc import Callable, Iterator
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
@@ -123,7 +121,7 @@ def test_crontab_runs_the_job(server: Server, tmp_path: Path, request: pytest.Fi
     (tmp_path / "crontab").write_text(f'MAILTO=""\n{crontab.rstrip()} >{tmp_path}/output 2>&1; echo $? >>{tmp_path}/codes\n')
     (codes := tmp_path / "codes").touch()
 
-    first_date = datetime.now(timezone.utc).date().isoformat()
+    first_date = datetime.now(UTC).date().isoformat()
     cron = Process("unshare", "--mount", "--pid", "--kill-child", "sh", "-c", CRON, "cron", BIN, cwd=tmp_path)
     request.addfinalizer(cron.stop)
     request.addfinalizer(cron.process.kill)  # `unshare` ignores SIGTERM.
@@ -134,5 +132,5 @@ def test_crontab_runs_the_job(server: Server, tmp_path: Path, request: pytest.Fi
         time.sleep(0.1)
     assert codes.read_text().split()[0] == "0", (tmp_path / "output").read_text()
     date = (tmp_path / "finished").read_text().split()[0]
-    assert first_date <= date <= datetime.now(timezone.utc).date().isoformat()
+    assert first_date <= date <= datetime.now(UTC).date().isoformat()
     assert server.lock(f"invoices:{date}")["lease_left_seconds"] > 23 * 3600

@@ -1,7 +1,5 @@
 """No recipe in Python or JavaScript reports unfinished work as a success."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from collections.abc import Iterator

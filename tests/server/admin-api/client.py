@@ -1,7 +1,5 @@
 """A client that validates every response against the OpenAPI document, and records its coverage."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from typing import Any

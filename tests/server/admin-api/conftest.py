@@ -1,7 +1,5 @@
 """The servers that all tests share."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

@@ -1,7 +1,5 @@
 """Loads the OpenAPI document in a strict form."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import schemathesis

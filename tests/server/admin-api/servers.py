@@ -1,7 +1,5 @@
 """Starts real servers, each with one held lock and two waiters."""
 
-from __future__ import annotations
-
 import json
 import os
 import re
@@ -10,7 +8,7 @@ import subprocess
 import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import requests
@@ -100,7 +98,7 @@ def standalone(directory: Path) -> Iterator[str]:
     """A standalone server with a certificate that expires soon. Yields its admin URL."""
     authority, certificate, key = trustme.CA(), directory / "certificate", directory / "key"
     authority.cert_pem.write_to_path(directory / "authority")
-    issued = authority.issue_cert("127.0.0.1", not_after=datetime.now(timezone.utc) + timedelta(days=6))
+    issued = authority.issue_cert("127.0.0.1", not_after=datetime.now(UTC) + timedelta(days=6))
     issued.private_key_pem.write_to_path(key)
     issued.cert_chain_pems[0].write_to_path(certificate)
 

@@ -1,7 +1,5 @@
 """Servers conform to docs/openapi.yaml, and every documented response can occur."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,13 +1,12 @@
 """Awaitable acquire requests."""
 
-from __future__ import annotations
-
 import asyncio
 import concurrent.futures
 import warnings
 from collections.abc import Coroutine, Generator
-from typing import TYPE_CHECKING, Any, Generic, TypeVar
+from typing import TYPE_CHECKING, Any
 
+from ._call_site import is_called_by_asyncio
 from ._calls import run, run_sync, submit_sync, wait
 from ._errors import TicketInvalidInput, TicketWarning
 from ._holding import TicketBase
@@ -17,13 +16,11 @@ from ._ticketing import Call, Client, Request
 from ._types import Options, Place
 from ._unawaited import truth_test_error
 
-H = TypeVar("H", bound=TicketBase)
-
 #: The queue position of an acquire that has not started.
 NOT_QUEUED = Place(0, 0)
 
 
-class AcquireBase(Coroutine[Any, Any, H], Generic[H]):
+class AcquireBase[H: TicketBase](Coroutine[Any, Any, H]):
     """Base class of `Acquire` and `AcquireAll`."""
 
     __slots__ = ("_call", "_cancelled", "_client", "_generator", "_has_started", "_is_reported", "_keys", "_method", "_options")
@@ -101,7 +98,7 @@ class AcquireBase(Coroutine[Any, Any, H], Generic[H]):
             self._call.cancel()
 
     def __bool__(self) -> bool:
-        if self._has_started:
+        if self._has_started or is_called_by_asyncio():
             return True
         self._is_reported = True
         raise truth_test_error(self._method)

@@ -1,7 +1,5 @@
 """What the framework adapters share: defaults, startup checks and key templates."""
 
-from __future__ import annotations
-
 import importlib.util
 import re
 import string

@@ -1,7 +1,5 @@
 """Intercepts the start of AnyIO's worker threads. AnyIO has no public hook for that."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import importlib
@@ -15,26 +13,26 @@ from ._errors import TicketClientCapacity
 def wrap_anyio_threads(wrap: Callable[[Any], Callable[..., Any]]) -> None:
     """Wraps the function behind `anyio.to_thread.run_sync`, which callers may have imported by name.
 
-    Raises `RuntimeError` if that function has moved, because a block could then release its lock while its thread
-    is running. Raises `ImportError` if AnyIO itself cannot load its backend, and therefore runs no threads.
-    See `test_lock_outlasts_an_anyio_worker`.
+    Does nothing if AnyIO is not installed. Raises `RuntimeError` if that function has moved, because a block could
+    then release its lock while its thread is running. Raises `ImportError` if AnyIO itself cannot load its backend,
+    and therefore runs no threads. See `test_lock_outlasts_an_anyio_worker`.
     """
-    backend = None
+    backend: Any = None
     try:
         backend = importlib.import_module("anyio._backends._asyncio")
     except Exception as error:
+        if isinstance(error, ModuleNotFoundError) and error.name == "anyio":
+            return
         if isinstance(error, OSError) and error.errno in (errno.EMFILE, errno.ENFILE):
             raise TicketClientCapacity(f"cannot load AnyIO's backend: {error}") from error
         if not _is_anyio_usable():
             raise ImportError("AnyIO has no asyncio backend") from error
     try:
-        # Before AnyIO 4, the module itself is the backend.
-        target: Any = getattr(backend, "backend_class", backend)
-        original = target.run_sync_in_worker_thread
+        original = backend.backend_class.run_sync_in_worker_thread
     except AttributeError as error:
-        remedy = "upgrade ticketing, or install an older AnyIO"
+        remedy = "upgrade ticketing, or install AnyIO 4.17"
         raise RuntimeError(f"cannot track the worker threads of this AnyIO version: {remedy}") from error
-    target.run_sync_in_worker_thread = staticmethod(wrap(original))
+    backend.backend_class.run_sync_in_worker_thread = staticmethod(wrap(original))
 
 
 def _is_anyio_usable() -> bool:

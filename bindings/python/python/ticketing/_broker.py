@@ -1,7 +1,5 @@
 """The client, `TicketBroker`."""
 
-from __future__ import annotations
-
 import asyncio
 import concurrent.futures
 import inspect

@@ -4,8 +4,6 @@ Each function takes a callable that creates the request, and not the request, be
 subscribe to the log before its client starts.
 """
 
-from __future__ import annotations
-
 import concurrent.futures
 import threading
 from collections.abc import Callable

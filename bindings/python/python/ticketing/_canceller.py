@@ -1,9 +1,6 @@
 """Delivers stop requests and losses to a task as cancellations."""
 
-from __future__ import annotations
-
 import asyncio
-import sys
 import weakref
 from typing import Any
 
@@ -43,7 +40,7 @@ class Canceller:
     """Cancels the task of a block, in the manner of `asyncio.timeout`.
 
     A stop request cancels it once, so that it can finish its work. A loss cancels it until the block
-    ends, because a cancellation is easily swallowed, for example by `asyncio.wait_for` before Python 3.12.
+    ends, because a cancellation is easily swallowed.
 
     Every `hold` has one and few are signalled, so it receives the signals directly, without a future.
     The caller must call `finish` unless the task ends first.
@@ -58,8 +55,7 @@ class Canceller:
         self._task: asyncio.Task[Any] | None = task
         self._ticket = weakref.ref(ticket)
         self._cancels = 0
-        if sys.version_info >= (3, 11):
-            self._initial_cancels = task.cancelling()
+        self._initial_cancels = task.cancelling()
         ticket._handle.subscribe(mailbox.queue, tag := next(mailbox.tags))
         self._mailbox, self._tag, self._is_entry_task = mailbox, tag, is_entry_task
         mailbox.pending[tag] = self
@@ -96,7 +92,7 @@ class Canceller:
             self._mailbox.pending[self._tag] = self
 
     def finish(self) -> bool:
-        """Withdraws the cancellations. Returns whether there were some and no others, which Python counts from 3.11."""
+        """Withdraws the cancellations. Returns whether there were some and no others."""
         task, self._task = self._task, None
         mailbox = self._mailbox
         mailbox.pending.pop(self._tag, None)
@@ -107,7 +103,7 @@ class Canceller:
                 task.remove_done_callback(mailbox.on_task_done)
         if not self._cancels:
             return False
-        if sys.version_info >= (3, 11) and task is not None:
+        if task is not None:
             for _ in range(self._cancels):
                 task.uncancel()
             return task.cancelling() <= self._initial_cancels

@@ -1,7 +1,5 @@
 """The functions that create a client."""
 
-from __future__ import annotations
-
 import os
 
 from ._broker import DEFAULT_DRAIN_TIMEOUT, TicketBroker

@@ -1,7 +1,5 @@
 """Ends the processes that a command has started, before its lease expires."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal

@@ -4,8 +4,6 @@ Delaying the release until the commit would deadlock a transaction that locks on
 Django also has no hook for a rollback, and none that could prevent a commit after a loss.
 """
 
-from __future__ import annotations
-
 import functools
 import warnings
 from typing import Any
@@ -20,20 +18,18 @@ _REMEDY = (
 
 
 @functools.cache
-def _django() -> tuple[bool, Any, Any, Any]:
+def _django() -> tuple[Any, Any, Any]:
     """Cached, because the check runs on each release."""
-    from django import VERSION
     from django.conf import settings
     from django.db import connections, transaction
 
-    # A program that uses no adapter can have any version. `initialized_only` requires 4.1.
-    return VERSION[:2] >= (4, 1), settings, connections, transaction.atomic
+    return settings, connections, transaction.atomic
 
 
 def open_transaction() -> str | None:
     """Returns the alias of a database on which this thread is inside `atomic()`. Requires Django."""
-    is_supported, settings, connections, atomic = _django()
-    if not (is_supported and settings.configured):
+    settings, connections, atomic = _django()
+    if not settings.configured:
         return None
     for connection in connections.all(initialized_only=True):
         if connection.in_atomic_block:

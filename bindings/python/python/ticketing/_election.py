@@ -1,7 +1,5 @@
 """Leader election: campaigning, and observing the leader."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from ._calls import run, run_sync

@@ -1,7 +1,5 @@
 """Runs a function during each term as the leader. The core campaigns, backs off and logs its failures."""
 
-from __future__ import annotations
-
 import asyncio
 import concurrent.futures
 import contextvars
@@ -262,7 +260,7 @@ class Elector:
         if self._should_join():
             try:
                 await asyncio.wait_for(asyncio.wrap_future(self._activity), timeout_secs)
-            except asyncio.TimeoutError:
+            except TimeoutError:
                 raise self._timeout_error() from None
 
     def _join_sync(self, timeout_secs: float | None) -> None:

@@ -3,8 +3,6 @@
 Each kind calls for different handling. Kind names are the same in every language.
 """
 
-from __future__ import annotations
-
 import concurrent.futures
 from typing import Any, ClassVar
 
@@ -79,7 +77,7 @@ class TicketWarning(RuntimeWarning):
 class TicketTimeout(TicketError, TimeoutError):
     """The wait timed out in the queue. The lock was not acquired.
 
-    It is also a `TimeoutError`, which `asyncio.TimeoutError` names only from Python 3.11.
+    It is also a `TimeoutError`.
     """
 
     kind = "timeout"

@@ -1,7 +1,5 @@
 """A detached lock, and its JSON form."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from dataclasses import dataclass

@@ -5,8 +5,6 @@ thread, possibly including the lock holder. Greenlets therefore wait cooperative
 on a file descriptor.
 """
 
-from __future__ import annotations
-
 import _thread
 import select
 import signal

@@ -5,8 +5,6 @@ holder's job could not start. Holders therefore share another limiter of the sam
 held locks, because a holder can wait for a second lock.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextvars
 import sys

@@ -1,7 +1,5 @@
 """Renewal, release and loss of held locks, shared by `Ticket` and `Tickets`."""
 
-from __future__ import annotations
-
 import functools
 import inspect
 import sys
@@ -9,7 +7,7 @@ import threading
 import warnings
 import weakref
 from collections.abc import Callable
-from typing import Any, ClassVar, NoReturn, TypeVar
+from typing import Any, ClassVar, NoReturn, Self
 
 from ._call_site import call_site, is_discarded
 from ._calls import on_completion, run, run_sync
@@ -26,8 +24,6 @@ from ._process import current_process
 from ._ticketing import Client, Handle, Request
 from ._types import Seconds
 from ._workers import WorkerOwner, after_all
-
-H = TypeVar("H", bound="TicketBase")
 
 #: How long executor jobs can delay a release without a warning. A short delay is normal after a cancellation.
 DELAY_WARNING_SECS = 5
@@ -221,7 +217,7 @@ class TicketBase(WorkerOwner, StopSource):
         """
         return not (self._handle.is_owned() or self._handle.loss_reason(is_loss_only=True, includes_exit=False))
 
-    def __enter__(self: H) -> H:
+    def __enter__(self) -> Self:
         self._handle.enter()
         self._is_in_task = False
         if not self._block_depth:
@@ -237,7 +233,7 @@ class TicketBase(WorkerOwner, StopSource):
     def __exit__(self, kind: object, error: BaseException | None, trace: object) -> None:
         self._exit_sync(error, self._leave_block())
 
-    async def __aenter__(self: H) -> H:
+    async def __aenter__(self) -> Self:
         # Tracks the loop's jobs, and keeps a descriptor shortage from failing the exit.
         loop_mailbox(require_loop())
         self._own_workers()

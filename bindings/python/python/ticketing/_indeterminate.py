@@ -1,7 +1,5 @@
 """The error for an acquire with an unknown outcome, and its verification."""
 
-from __future__ import annotations
-
 from ._calls import run, run_sync
 from ._errors import TicketError, TicketInvalidInput
 from ._ticket import Ticket

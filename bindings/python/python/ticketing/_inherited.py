@@ -4,8 +4,6 @@ A fork copies one thread, but every greenlet. A copy that was suspended between 
 would repeat that write in the child, without the lock.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 import weakref

@@ -1,7 +1,5 @@
 """Waits that Ctrl-C can interrupt. On Windows, Python runs no signal handler while it waits for a lock."""
 
-from __future__ import annotations
-
 import sys
 import threading
 import time

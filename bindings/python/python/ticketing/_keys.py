@@ -1,7 +1,5 @@
 """Keys and lists of keys."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any, Protocol, cast
 

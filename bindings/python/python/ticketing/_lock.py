@@ -1,13 +1,12 @@
 """Context managers and decorators that hold one or more locks."""
 
-from __future__ import annotations
-
+import annotationlib
 import asyncio
 import functools
 import inspect
 import sys
 from collections.abc import Callable, Coroutine
-from typing import TYPE_CHECKING, Any, Concatenate, Generic, ParamSpec, TypeVar, overload
+from typing import Any, Concatenate, Self, overload
 
 from ._call_site import call_site, is_discarded
 from ._calls import run, run_sync
@@ -26,18 +25,8 @@ from ._ticketing import Client, Handle, Request, check_acquire, to_secs
 from ._types import Options
 from ._unawaited import acquiring
 
-if TYPE_CHECKING:
-    from typing_extensions import Self
 
-if sys.version_info >= (3, 14):
-    import annotationlib
-
-H = TypeVar("H", bound=TicketBase)
-P = ParamSpec("P")
-R = TypeVar("R")
-
-
-class LockBase(Generic[H]):
+class LockBase[H: TicketBase]:
     """Base class of `Lock`, `Locks` and `Campaign`. `H` is the ticket."""
 
     __slots__ = ("_canceller", "_client", "_keys", "_options", "_origin", "_permit", "_stop", "_ticket")
@@ -185,12 +174,12 @@ class LockBase(Generic[H]):
             ticket._exit_sync(error, True)
 
     @overload
-    def __call__(
+    def __call__[**P, R](
         self, function: Callable[Concatenate[H, P], Coroutine[Any, Any, R]], /
     ) -> Callable[P, Coroutine[Any, Any, R]]: ...
 
     @overload
-    def __call__(self, function: Callable[Concatenate[H, P], R], /) -> Callable[P, R]: ...
+    def __call__[**P, R](self, function: Callable[Concatenate[H, P], R], /) -> Callable[P, R]: ...
 
     def __call__(self, function: Callable[..., Any], /) -> Callable[..., Any]:
         self._origin = None
@@ -241,7 +230,7 @@ class LockBase(Generic[H]):
         return f"<{type(self).__name__} key={self._keys!r}>"
 
 
-class HoldBase(LockBase[H]):
+class HoldBase[H: TicketBase](LockBase[H]):
     """Base class of `Lock` and `Locks`, which also have an unscoped form."""
 
     __slots__ = ()
@@ -352,9 +341,6 @@ class Lock(HoldBase[Ticket]):
     `asyncio.timeout` does, and the block raises `TicketNotHeld`. A stop request cancels the task once. A loss
     cancels it every 0.1 to 1.6 s until the block ends, also in cleanup code.
 
-    Python 3.10 does not count cancellations, so there `TicketNotHeld` also replaces a concurrent cancellation of
-    your own: await cancelled tasks before you close the client.
-
     `TicketNotHeld` does not mean that nothing was written. A thread of the cancelled block can still commit until a
     later holder passes the fence, so make retries idempotent.
 
@@ -398,10 +384,8 @@ class Locks(HoldBase[Tickets]):
 def _signature_of(function: Callable[..., Any]) -> inspect.Signature | None:
     """Returns `None` for C functions that have no signature."""
     try:
-        if sys.version_info >= (3, 14):
-            # Do not evaluate annotations, which may use names imported only for type checking.
-            return inspect.signature(function, annotation_format=annotationlib.Format.FORWARDREF)
-        return inspect.signature(function)
+        # Do not evaluate annotations, which may use names imported only for type checking.
+        return inspect.signature(function, annotation_format=annotationlib.Format.FORWARDREF)
     except (TypeError, ValueError):
         return None
 

@@ -3,8 +3,6 @@
 A background thread calls the handlers, so a slow handler delays only other handlers.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 import sys

@@ -1,10 +1,7 @@
 """Delivery of completed calls to the futures of an event loop."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
-import sys
 import weakref
 from collections.abc import Callable
 
@@ -41,20 +38,17 @@ async def call_without_self_cancellation(function: Callable[[], object]) -> None
     if task is None:
         function()
         return
-    if sys.version_info >= (3, 11):
-        initial_cancels = task.cancelling()
-        function()
-        if task.cancelling() == initial_cancels:
-            return
-        while task.cancelling() > initial_cancels:
-            task.uncancel()
-    else:
-        function()
+    initial_cancels = task.cancelling()
+    function()
+    if task.cancelling() == initial_cancels:
+        return
+    while task.cancelling() > initial_cancels:
+        task.uncancel()
     try:
         await asyncio.sleep(0)
     except asyncio.CancelledError:
         # Another task can cancel this one meanwhile.
-        if sys.version_info >= (3, 11) and task.cancelling() > initial_cancels:
+        if task.cancelling() > initial_cancels:
             raise
 
 

@@ -1,7 +1,5 @@
 """The stop and loss signals: polling, waiting and callbacks."""
 
-from __future__ import annotations
-
 import concurrent.futures
 import contextlib
 import contextvars

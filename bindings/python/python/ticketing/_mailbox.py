@@ -1,7 +1,5 @@
 """Delivery of completed calls to tasks, greenlets and callbacks."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import select

@@ -1,7 +1,5 @@
 """Warnings about code that runs without its lock or blocks an event loop."""
 
-from __future__ import annotations
-
 import asyncio
 import concurrent.futures
 import contextlib

@@ -4,9 +4,8 @@ A forked child must not use its parent's threads, queues and mutexes. Python's a
 a program such as uWSGI forks in C, so the state is instead looked up by the core's fork generation.
 """
 
-from __future__ import annotations
-
 import atexit
+import os
 import sys
 import threading
 import weakref
@@ -14,11 +13,12 @@ import weakref
 from ._greenlets import running_hub, start_thread
 from ._log import LogForwarder
 from ._mailbox import Mailbox
-from ._multiprocessing_exit import at_worker_exit
 from ._ticketing import Client, fork_generation
 
 #: How often a call without a future is checked while other greenlets run.
 POLL_SECS = 0.01
+
+_IMPORT_PID = os.getpid()
 
 
 class Process:
@@ -58,9 +58,17 @@ def current_process() -> Process:
         # Several threads can get here, and an inherited mutex might be locked.
         if processes.setdefault(generation, created) is not created:
             created.log.stop(0)
-        elif (multiprocessing := sys.modules.get("multiprocessing")) and multiprocessing.parent_process():
-            at_worker_exit(_exit_worker)
+        elif _is_forked_worker():
+            atexit.register(_close_clients)
     return processes[generation]
+
+
+def _is_forked_worker() -> bool:
+    """Whether `multiprocessing` has forked this process since the import, and so cleared its `atexit` handlers."""
+    if os.getpid() == _IMPORT_PID or not (multiprocessing := sys.modules.get("multiprocessing")):
+        return False
+    # `parent_process()` is still `None` while a worker imports the module of its target.
+    return bool(multiprocessing.current_process().name != "MainProcess")
 
 
 @atexit.register
@@ -77,22 +85,3 @@ def _close_clients() -> None:
             threading.Event().wait(POLL_SECS)
         call.wait(False, None)
     process.log.stop(1)
-
-
-def _exit_worker() -> None:
-    """Closes the clients of a `multiprocessing` worker after its non-daemon threads have finished."""
-
-    def running() -> list[threading.Thread]:
-        others = (thread for thread in threading.enumerate() if thread is not threading.current_thread())
-        return [thread for thread in others if thread.is_alive() and not thread.daemon]
-
-    def close() -> None:
-        while threads := running():
-            threads[0].join()
-        _close_clients()
-
-    if running():
-        # Before Python 3.13, the worker stops its thread pools and joins its threads only after this returns.
-        threading.Thread(target=close, name="ticketing-exit", daemon=False).start()
-    else:
-        close()

@@ -1,7 +1,5 @@
 """Conversion of client settings to the types of the extension module."""
 
-from __future__ import annotations
-
 import os
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Reports a lack of threads or file descriptors in this layer like one in the core."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Generator
 
@@ -9,7 +7,7 @@ from ._errors import TicketClientCapacity, TicketError
 
 
 @contextlib.contextmanager
-def reporting_shortage(action: str) -> Generator[None, None, None]:
+def reporting_shortage(action: str) -> Generator[None]:
     """Raises `TicketClientCapacity` if the body cannot `action`, such as "start a thread"."""
     try:
         yield

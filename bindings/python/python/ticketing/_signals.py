@@ -4,8 +4,6 @@ Python runs a handler only between bytecodes of the main thread, and database dr
 not return for a signal. The interpreter writes to the wakeup descriptor at once, so a thread reads that as well.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal

@@ -1,7 +1,5 @@
 """Cancellation for threads, which have none of their own."""
 
-from __future__ import annotations
-
 import asyncio
 import concurrent.futures
 import contextlib
@@ -64,7 +62,7 @@ class StopEvent(threading.Event):
             return wait(call, future)
 
     @contextlib.contextmanager
-    def _cancelling(self, call: Call) -> Generator[None, None, None]:
+    def _cancelling(self, call: Call) -> Generator[None]:
         try:
             self._calls.add(call)
             if self.is_set():

@@ -1,7 +1,5 @@
 """Delivers the core's lock events to subscribers, each on its own thread, so that none can affect a lock."""
 
-from __future__ import annotations
-
 import atexit
 import concurrent.futures
 import contextlib

@@ -1,7 +1,5 @@
 """Held locks."""
 
-from __future__ import annotations
-
 from ._grant import Grant
 from ._holding import TicketBase
 

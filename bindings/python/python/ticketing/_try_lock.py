@@ -1,14 +1,12 @@
 """Blocks and functions that are skipped if their lock is held."""
 
-from __future__ import annotations
-
 import contextlib
 import enum
 import functools
 import inspect
 import threading
 from collections.abc import Callable, Coroutine, Generator
-from typing import TYPE_CHECKING, Any, Concatenate, Final, Generic, ParamSpec, TypeVar, overload
+from typing import Any, Concatenate, Final, overload
 
 from ._call_site import call_site, is_discarded
 from ._errors import TicketNotHeld, TicketTimeout
@@ -16,17 +14,6 @@ from ._keys import describe_keys
 from ._lock import HoldBase, Lock, Locks
 from ._misuse import warn_discarded
 from ._ticket import Ticket, Tickets
-
-if TYPE_CHECKING:
-    import typing_extensions
-
-    # The default keeps a plain `Attempt` or `TryLock` annotation valid. At run time it requires Python 3.13.
-    H = typing_extensions.TypeVar("H", bound=Ticket | Tickets, default=Ticket)
-else:
-    H = TypeVar("H")
-
-P = ParamSpec("P")
-R = TypeVar("R")
 
 
 class Skipped(enum.Enum):
@@ -41,7 +28,7 @@ class Skipped(enum.Enum):
 SKIPPED: Final = Skipped.SKIPPED
 
 
-class Attempt(Generic[H]):
+class Attempt[H: Ticket | Tickets = Ticket]:
     """The outcome of entering a `try_hold` block. It is true if the lock was acquired."""
 
     __slots__ = ("_is_checked", "_keys", "_ticket")
@@ -74,7 +61,7 @@ class _Contended(Exception):
     """Never leaves this module, so it cannot be confused with the timeout of a nested lock."""
 
 
-class _Skippable(HoldBase[H]):
+class _Skippable[H: Ticket | Tickets](HoldBase[H]):
     """The lock inside a `TryLock`."""
 
     __slots__ = ()
@@ -100,7 +87,7 @@ class SkippableLocks(_Skippable[Tickets], Locks):
     __slots__ = ()
 
 
-class TryLock(Generic[H]):
+class TryLock[H: Ticket | Tickets = Ticket]:
     """Like `Lock`, but reports contention as a result. Returned by `TicketBroker.try_hold`.
 
     A decorated function does not run, and returns `SKIPPED`. Python cannot skip the body of a
@@ -158,7 +145,7 @@ class TryLock(Generic[H]):
             self._finish(error)
 
     @contextlib.contextmanager
-    def _entering(self) -> Generator[Attempt[H], None, None]:
+    def _entering(self) -> Generator[Attempt[H]]:
         self._origin = None
         keys = self._lock._keys
         attempt: Attempt[H] = Attempt([str(key) for key in keys] if self._lock._result_type is Tickets else str(keys))
@@ -180,12 +167,12 @@ class TryLock(Generic[H]):
             raise TypeError(f"the block of {self._name}({attempt._keys!r}) also runs without the lock: {remedy}")
 
     @overload
-    def __call__(
+    def __call__[**P, R](
         self, function: Callable[Concatenate[H, P], Coroutine[Any, Any, R]], /
     ) -> Callable[P, Coroutine[Any, Any, R | Skipped]]: ...
 
     @overload
-    def __call__(self, function: Callable[Concatenate[H, P], R], /) -> Callable[P, R | Skipped]: ...
+    def __call__[**P, R](self, function: Callable[Concatenate[H, P], R], /) -> Callable[P, R | Skipped]: ...
 
     def __call__(self, function: Callable[..., Any], /) -> Callable[..., Any]:
         self._origin = None

@@ -1,16 +1,14 @@
 """Plain data types."""
 
-from __future__ import annotations
-
 import datetime
 import os
 from dataclasses import dataclass, field
-from typing import NamedTuple, TypeAlias, Union
+from typing import NamedTuple
 
 #: A duration: whole or fractional seconds, or a `timedelta`.
-Seconds = Union[int, float, datetime.timedelta]
+Seconds = int | float | datetime.timedelta
 #: The options of an acquire or a campaign, by the core's names. A missing one has the core's default.
-Options: TypeAlias = dict[str, object]
+type Options = dict[str, object]
 
 
 class Place(NamedTuple):

@@ -1,14 +1,11 @@
 """Rejects the truth test of an acquire that is not awaited. A coroutine is always true, so the work would run unlocked."""
 
-from __future__ import annotations
-
 import functools
 import inspect
-import sys
 from collections.abc import Callable, Coroutine, Generator
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
-F = TypeVar("F", bound=Callable[..., Coroutine[Any, Any, Any]])
+from ._call_site import is_called_by_asyncio
 
 
 def truth_test_error(method: str) -> TypeError:
@@ -40,21 +37,19 @@ class _Acquiring(Coroutine[Any, Any, Any]):
         return getattr(object.__getattribute__(self, "_coroutine"), name)
 
     def __bool__(self) -> bool:
-        if inspect.getcoroutinestate(self) in {inspect.CORO_RUNNING, inspect.CORO_SUSPENDED}:
+        if inspect.getcoroutinestate(self) in {inspect.CORO_RUNNING, inspect.CORO_SUSPENDED} or is_called_by_asyncio():
             return True
         # Suppresses the "never awaited" warning, which would repeat the error.
         self.close()
         raise truth_test_error(self.__name__)
 
 
-def acquiring(method: F) -> F:
+def acquiring[F: Callable[..., Coroutine[Any, Any, Any]]](method: F) -> F:
     """Decorates an `async def` that returns a ticket and has a `_sync` variant."""
 
     @functools.wraps(method)
     def call(*args: Any, **kwargs: Any) -> _Acquiring:
         return _Acquiring(method(*args, **kwargs))
 
-    if sys.version_info >= (3, 12):
-        # `unittest.mock` then replaces it with an `AsyncMock`.
-        inspect.markcoroutinefunction(call)
-    return cast("F", call)
+    # `unittest.mock` then replaces it with an `AsyncMock`.
+    return cast("F", inspect.markcoroutinefunction(call))

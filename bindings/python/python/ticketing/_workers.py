@@ -7,12 +7,10 @@ AnyIO has its own thread pool, whose jobs a cancellation can abandon too, so its
 
 A sync block in a generator, such as a FastAPI dependency, spans several AnyIO jobs. Each runs in its own copy of
 the task's context, so a job passes the blocks that it leaves open to its task, which gives them the jobs that it
-abandons. The exit cannot rely on its context: an older FastAPI leaves the generator of a cancelled request to the
+abandons. The exit cannot rely on its context: a framework can leave the generator of a cancelled request to the
 garbage collector, which closes it on any thread and in any context. The exit still looks there, for a block that
 reached the task in another way, such as from a child task or `asyncio.to_thread`.
 """
-
-from __future__ import annotations
 
 import asyncio
 import contextlib
@@ -88,8 +86,7 @@ class WorkerOwner:
 
     def _own_workers(self) -> None:
         """Records the jobs of the current task, and of the tasks that it creates, until the lock is released."""
-        if "anyio" in sys.modules:
-            track_anyio_workers()
+        track_anyio_workers()
         _owners.set(self._added_to(_owners.get()))
 
     def _watch_entry_task(self) -> None:
@@ -115,9 +112,9 @@ class WorkerOwner:
         """Called when a sync block starts."""
         self._abandoned_before = _abandoned.get()
         self._entry_thread = threading.get_ident()
+        try_track_anyio_workers()
         if "anyio" not in sys.modules:
             return
-        try_track_anyio_workers()
         record_block(self._handle)
         if (owners := _sync_owners.get()) is None and _is_anyio_thread():
             _owners_without_task.add(weakref.ref(self, _owners_without_task.discard))
@@ -185,15 +182,15 @@ def track_workers(loop: asyncio.AbstractEventLoop) -> None:
 
 
 def track_anyio_workers() -> None:
-    """Wraps AnyIO's thread pool if the program has imported a usable AnyIO.
+    """Wraps AnyIO's thread pool if a usable AnyIO is installed.
 
+    It does not wait for the program to import AnyIO: a lazy import does so only inside the block.
     Raises `RuntimeError` for an unknown version, and `TicketClientCapacity`.
     """
-    if sys.modules.get("anyio"):
-        try:  # noqa: SIM105 (`suppress` would slow down every block)
-            _wrap_anyio_once()
-        except ImportError:
-            pass
+    try:  # noqa: SIM105 (`suppress` would slow down every block)
+        _wrap_anyio_once()
+    except ImportError:
+        pass
 
 
 def try_track_anyio_workers() -> None:

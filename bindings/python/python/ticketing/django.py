@@ -1,7 +1,5 @@
 """Django: management commands that hold a lock. For fencing, see `ticketing.fencing.django`."""
 
-from __future__ import annotations
-
 import atexit
 import contextlib
 import os

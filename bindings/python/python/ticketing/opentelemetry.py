@@ -1,7 +1,5 @@
 """OpenTelemetry spans and metrics for the locks of a client."""
 
-from __future__ import annotations
-
 import concurrent.futures
 
 from ._adapter import check_broker, require

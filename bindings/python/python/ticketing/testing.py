@@ -11,8 +11,6 @@ which need no import. Use this module with other test frameworks:
 seat:12
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re
@@ -140,7 +138,7 @@ class InProcessServer:
 
 
 @contextlib.contextmanager
-def releasing_leftovers(address: str) -> Generator[None, None, None]:
+def releasing_leftovers(address: str) -> Generator[None]:
     """Releases the locks that this process acquires in the block and that outlive their tickets.
 
     These are detached locks, locks within their minimum hold, lost locks that were left to expire, and the locks of

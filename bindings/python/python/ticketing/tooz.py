@@ -1,7 +1,5 @@
 """The tooz driver for `ticketing://host:port,host:port`. It provides locks only."""
 
-from __future__ import annotations
-
 import contextlib
 import threading
 from collections.abc import Generator
@@ -31,7 +29,7 @@ _held: set[TicketingLock] = set()
 
 
 @contextlib.contextmanager
-def _tooz_errors(context: str) -> Generator[None, None, None]:
+def _tooz_errors(context: str) -> Generator[None]:
     try:
         yield
     except (TicketError, ValueError) as error:

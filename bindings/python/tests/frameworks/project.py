@@ -1,7 +1,5 @@
 """A user's project: the result of `django-admin startproject`, the modules in docs/sdks/python-frameworks.md, and Redis."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

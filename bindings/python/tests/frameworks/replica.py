@@ -1,7 +1,5 @@
 """One replica of a service with scheduled work: `python -m replica ADAPTER`. See test_deployment.py."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

@@ -1,7 +1,5 @@
 """The APScheduler recipe."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from project import Project

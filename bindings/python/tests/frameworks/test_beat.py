@@ -1,11 +1,9 @@
 """The beat scheduler with standbys."""
 
-from __future__ import annotations
-
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -29,7 +27,7 @@ BEAT = "-m", "celery", "-A", "periodic", "beat", "--loglevel=INFO"
 def test_successor_sends_only_recent_unclaimed_firings(
     broker: TicketBroker, server: Server, tmp_path: Path, base: Any, is_cron: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    noon = datetime(2030, 1, 1, 12, tzinfo=timezone.utc)
+    noon = datetime(2030, 1, 1, 12, tzinfo=UTC)
     now = noon - timedelta(minutes=10)
     monkeypatch.setattr(Celery, "now", lambda _: now)
     app = Celery(broker="memory://")
@@ -72,7 +70,7 @@ def test_successor_sends_only_recent_unclaimed_firings(
 def test_delayed_tick_sends_the_latest_firing_and_only_as_leader(
     broker: TicketBroker, is_cron: bool, is_deposed: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    clock = [datetime(2030, 1, 1, 11, 59, 30, tzinfo=timezone.utc)]
+    clock = [datetime(2030, 1, 1, 11, 59, 30, tzinfo=UTC)]
     monkeypatch.setattr(Celery, "now", lambda _: clock[0])
     app = Celery(broker="memory://")
     app.conf.beat_schedule = {"often": {"task": "job", "schedule": schedules.crontab() if is_cron else 60}}
@@ -129,7 +127,7 @@ def test_crontab_fires_in_the_time_zone_of_the_application(
     broker: TicketBroker, zone: str, hour: int, minute: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Each of these local times is noon in UTC."""
-    noon = now = datetime(2030, 1, 1, 12, tzinfo=timezone.utc)
+    noon = now = datetime(2030, 1, 1, 12, tzinfo=UTC)
     monkeypatch.setattr(Celery, "now", lambda app: now.astimezone(app.timezone))
     app = Celery(broker="memory://")
     daily = schedules.crontab(hour=hour, minute=minute)
@@ -158,7 +156,7 @@ def test_crontab_fires_in_the_time_zone_of_the_application(
 def test_restart_sends_a_recent_firing_once(
     broker: TicketBroker, tmp_path: Path, base: Any, is_cron: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    noon = now = datetime(2030, 1, 1, 12, tzinfo=timezone.utc)
+    noon = now = datetime(2030, 1, 1, 12, tzinfo=UTC)
     monkeypatch.setattr(Celery, "now", lambda _: now)
     app = Celery(broker="memory://")
     app.conf.beat_schedule = {"hourly": {"task": "job", "schedule": schedules.crontab(minute=0) if is_cron else 3600}}

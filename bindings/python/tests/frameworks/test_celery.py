@@ -1,13 +1,11 @@
 """Task locks."""
 
-from __future__ import annotations
-
 import contextlib
 import re
 from concurrent.futures import ThreadPoolExecutor
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
-from typing import Any, Literal
+from typing import Any, Literal, assert_type
 from unittest import mock
 
 import pytest
@@ -19,7 +17,6 @@ from support import TIMEOUT, Server, eventually, is_free
 from ticketing import TicketBroker
 from ticketing.celery import locked
 from ticketing.celery._task import CONTENDED_HEADER
-from typing_extensions import assert_type
 
 Mode = Literal["wait", "retry", "skip"] | None
 
@@ -159,13 +156,9 @@ def test_retries_and_redeliveries_make_each_deposit_once(server: Server, tmp_pat
         """)
         worker = project.start("-m", "celery", "-A", "tasks", "worker", "--concurrency=3", "--loglevel=INFO")
         project.run("""
-            import gc
             from tasks import *
             results = [retried.delay(), redelivered.delay(), *(deposit.delay(1) for _ in range(20))]
             assert [result.get(100) for result in results] == ["ran", "ran", *[None] * 20]
-            # In Celery 5.3, the finalizer of a result connects to Redis, which fails during interpreter shutdown.
-            results.clear()
-            gc.collect()
         """)
         eventually(lambda: len(re.findall(r"tasks.deposit\S+ succeeded", worker.output())) == 22)
         assert project.balance() == 1120
@@ -302,7 +295,7 @@ def test_mark_of_a_retry_expires_soon_after_its_delay(server: Server, broker: Ti
 
     def job(task: Any) -> None:
         marks.append(f"key:failed:{task.request.ticket.token}")
-        eta = datetime.now(timezone.utc) + timedelta(seconds=delay_secs)
+        eta = datetime.now(UTC) + timedelta(seconds=delay_secs)
         raise task.retry(**{option: eta if option == "eta" else delay_secs})
 
     with Celery(broker="memory://") as app:

@@ -1,11 +1,8 @@
 """Runs each adapter in three replicas, through a rolling deployment, a killed holder and a leader crash."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal
-import sys
 import time
 from collections import Counter
 from pathlib import Path
@@ -54,8 +51,6 @@ class History:
 
 @pytest.mark.parametrize("adapter", ADAPTERS)
 def test_no_firing_repeats_and_no_work_overlaps(adapter: str, tmp_path: Path, request: pytest.FixtureRequest) -> None:
-    if adapter == "tooz" and sys.version_info < (3, 11):
-        pytest.skip("tooz requires Python 3.11")
     limits = {"wait": 1, "retry": 1, "skip": 1, "limit": 2} if adapter == "celery" else {"job": 1}
     cluster = Cluster()
     request.addfinalizer(cluster.stop)

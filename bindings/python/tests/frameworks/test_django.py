@@ -1,7 +1,5 @@
 """The locked command and the transaction recipe."""
 
-from __future__ import annotations
-
 import os
 import signal
 import sys
@@ -92,10 +90,9 @@ def test_interrupted_pool_does_not_outlive_the_lock(
             # A shell starts its background jobs with SIGINT ignored.
             signal.signal(signal.SIGINT, signal.default_int_handler)
 
-            def send(is_last):
+            def send():
                 time.sleep(0.2)
-                if not is_last:
-                    print("sent")
+                print("sent")
 
             class Command(LockedCommand):
                 lock_broker = ticketing.connect(os.environ["TICKETING_SERVERS"], drain_timeout={drain_secs})
@@ -103,9 +100,8 @@ def test_interrupted_pool_does_not_outlive_the_lock(
 
                 def handle(self, **options):
                     with ThreadPoolExecutor(4) as pool:
-                        # Python 3.11 forgets a thread whose join was interrupted, and may exit during its last item.
-                        for number in range(100):
-                            pool.submit(send, number >= 90)
+                        for _ in range(100):
+                            pool.submit(send)
         """)
         command = project.start("manage.py", "mail")
         command.find("sent")
@@ -341,13 +337,12 @@ def test_every_release_inside_a_transaction_warns(server: Server, tmp_path: Path
                 lambda: broker.hold("key").acquire_sync().release_sync(),
                 lambda: broker.hold(["a", "b"]).acquire_sync().release_sync(),
             ]
-            if has_tooz := sys.version_info >= (3, 11):
-                with warnings.catch_warnings(record=True):
-                    from tooz import coordination
-                coordinator = coordination.get_coordinator("ticketing://{server.address}", b"member")
-                coordinator.start()
-                tooz_lock = coordinator.get_lock(b"key")
-                sections.append(lambda: tooz_lock.acquire() and tooz_lock.release())
+            with warnings.catch_warnings(record=True):
+                from tooz import coordination
+            coordinator = coordination.get_coordinator("ticketing://{server.address}", b"member")
+            coordinator.start()
+            tooz_lock = coordinator.get_lock(b"key")
+            sections.append(lambda: tooz_lock.acquire() and tooz_lock.release())
             warnings.simplefilter("error", ticketing.TicketWarning)
             for section in sections:
                 with transaction.atomic(), pytest.warns(ticketing.TicketWarning, match="outside atomic"):
@@ -364,8 +359,7 @@ def test_every_release_inside_a_transaction_warns(server: Server, tmp_path: Path
             TestCase.setUpClass()
             for section in sections:
                 section()
-            if has_tooz:
-                coordinator.stop()
+            coordinator.stop()
             broker.close_sync()
         """)
 
@@ -421,19 +415,6 @@ def test_atomic_requests_lose_no_deposit_with_a_hold(server: Server, tmp_path: P
             broker.close_sync()
         """)
         assert project.balance() == 4
-
-
-def test_plain_lock_works_in_an_old_django(server: Server, tmp_path: Path) -> None:
-    with Project(tmp_path, server.address) as project:
-        project.run("""
-            import django, django.db
-            from locks import broker
-
-            django.setup()
-            django.VERSION, django.db.connections.all = (4, 0, 10, "final", 0), lambda: []
-            with broker.lock("key"):
-                broker.acquire_sync("other").release_sync()
-        """)
 
 
 def test_command_fails_after_a_loss(server: Server, tmp_path: Path) -> None:

@@ -1,9 +1,6 @@
 """The tooz driver: tooz's own lock tests, and the behaviour that they do not cover."""
 
-from __future__ import annotations
-
 import gc
-import sys
 import warnings
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -14,9 +11,6 @@ import trustme
 from project import Project
 from support import TIMEOUT, Server, eventually, is_free
 from ticketing import TicketBroker
-
-if sys.version_info < (3, 11):
-    pytest.skip("tooz requires Python 3.11", allow_module_level=True)
 
 with warnings.catch_warnings():
     # tooz imports eventlet, which emits deprecation warnings.

@@ -1,7 +1,5 @@
 """`subject.py ADAPTER` runs the work of a case in one adapter or recipe of docs/sdks/python-frameworks.md."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re

@@ -1,7 +1,5 @@
 """The protected work of each case, shared by the adapters. See ../README.md."""
 
-from __future__ import annotations
-
 import os
 import threading
 import time

@@ -8,13 +8,11 @@ compute the same firing times, and the leader claims each firing with a lock tha
 # Celery has no type annotations.
 # pyright: basic
 
-from __future__ import annotations
-
 import contextlib
 import os
 import socket
 import time
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING, Any
 
 from celery import schedules
@@ -43,7 +41,7 @@ if TYPE_CHECKING:
 else:
     from celery.beat import Scheduler
 
-EPOCH = datetime.fromtimestamp(0, timezone.utc)
+EPOCH = datetime.fromtimestamp(0, UTC)
 #: A new leader sends unclaimed firings up to this old.
 CATCH_UP = timedelta(seconds=60)
 #: The lifetime of a claim. Its excess over `CATCH_UP` is the tolerated clock skew.
@@ -120,8 +118,6 @@ class StandbyScheduler(Scheduler):
             entry.last_run_at = oldest if is_unknown else max(maybe_make_aware(entry.last_run_at), oldest)
             if interval := _interval(entry):
                 entry.last_run_at = _floor(entry.last_run_at, interval)
-            elif isinstance(entry.schedule, schedules.crontab):
-                entry.last_run_at = _in_zone(entry.last_run_at, entry.schedule)
         super().populate_heap(*args, **kwargs)
 
     def is_due(self, entry: Any) -> tuple[bool, float]:
@@ -235,7 +231,7 @@ class StandbyScheduler(Scheduler):
     def _utc_now(self) -> datetime:
         """Arithmetic in the application's time zone is an hour off when daylight saving time changes."""
         now: datetime = self.app.now()
-        return now.astimezone(timezone.utc)
+        return now.astimezone(UTC)
 
     def _firing(self, entry: Any) -> datetime | None:
         """The time that identifies the firing of a due entry, if all processes agree on it."""
@@ -243,9 +239,9 @@ class StandbyScheduler(Scheduler):
             return _floor(self.app.now(), interval)
         if isinstance(entry.schedule, schedules.crontab):
             # Of several due firings, a successor would claim the recent one, and a predecessor may have sent the first.
-            start, delta, now = entry.schedule.remaining_delta(_in_zone(self._utc_now() - CATCH_UP, entry.schedule))
+            start, delta, now = entry.schedule.remaining_delta(self._utc_now() - CATCH_UP)
             if start + delta > now:
-                start, delta, _ = entry.schedule.remaining_delta(_in_zone(entry.last_run_at, entry.schedule))
+                start, delta, _ = entry.schedule.remaining_delta(entry.last_run_at)
             return _floor(start + delta, timedelta(minutes=1))
         # Unlike the clocked time, this differs if an operator enables the task again.
         return entry.model.date_changed if _is_one_off(entry) else None
@@ -259,12 +255,6 @@ def _is_one_off(entry: Any) -> bool:
 def _interval(entry: Any) -> timedelta | None:
     # A subclass may define other firing times.
     return entry.schedule.run_every if type(entry.schedule) is schedules.schedule else None
-
-
-def _in_zone(moment: datetime, crontab: Any) -> datetime:
-    """Older Celery releases match a crontab against the last run in whichever time zone that has."""
-    aware: datetime = crontab.maybe_make_aware(moment)
-    return aware.astimezone(crontab.tz)
 
 
 def _floor(moment: datetime, interval: timedelta) -> datetime:

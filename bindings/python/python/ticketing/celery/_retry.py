@@ -9,8 +9,6 @@ held while it ran would not be safe, because that lock could expire first.
 # Celery has no type annotations.
 # pyright: basic
 
-from __future__ import annotations
-
 import contextlib
 import time
 from collections.abc import Callable, Generator
@@ -50,7 +48,7 @@ class Handover:
     requeues: bool
 
     @contextlib.contextmanager
-    def hold(self, lock: Callable[[str], Lock]) -> Generator[Ticket, None, None]:
+    def hold(self, lock: Callable[[str], Lock]) -> Generator[Ticket]:
         """Holds `lock(key)` for one attempt."""
         stack = contextlib.ExitStack()
         self._release_previous()

@@ -3,14 +3,12 @@
 # Celery has no type annotations.
 # pyright: basic
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import inspect
 import itertools
 from collections.abc import Callable
-from typing import Any, Literal, NoReturn, ParamSpec, TypeVar, overload
+from typing import Any, Literal, NoReturn, overload
 
 from celery import current_task, schedules, signals
 from celery.exceptions import Retry
@@ -37,9 +35,6 @@ from .._ticketing import check_min_hold, to_secs
 from .._types import Seconds
 from ._retry import Handover
 
-P = ParamSpec("P")
-R = TypeVar("R")
-
 #: How long a redelivered "skip" task has found its lock held. A message that is sent again loses the `redelivered` flag.
 CONTENDED_HEADER = "ticketing_contended_secs"
 #: The countdown with which a task was last sent again after a timeout in the queue.
@@ -51,7 +46,7 @@ WORKER_ERRORS = TicketAuthError, TicketClosed, TicketTlsError, TicketUnsupported
 
 
 @overload
-def locked(
+def locked[**P, R](
     broker: TicketBroker,
     key: str,
     *,
@@ -66,7 +61,7 @@ def locked(
 
 
 @overload
-def locked(
+def locked[**P, R](
     broker: TicketBroker,
     key: str,
     *,
@@ -80,7 +75,7 @@ def locked(
 ) -> Callable[[Callable[P, R]], Callable[P, R | None]]: ...
 
 
-def locked(
+def locked[**P, R](
     broker: TicketBroker,
     key: str,
     *,

@@ -1,10 +1,8 @@
 """Converts between Python values and the core's fence, which defines the SQL and the decision rule."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator, Mapping, Sequence
-from typing import Any, NamedTuple, Protocol, TypeAlias, cast
+from typing import Any, NamedTuple, Protocol, cast
 
 from .._grant import Grant
 from .._ticket import Ticket, Tickets
@@ -51,10 +49,10 @@ class _MultiLock(Protocol):
     def domain(self) -> str | None: ...
 
 
-_Claim: TypeAlias = Held | _MultiLock | Mapping[str, Any] | str | bytes
+type _Claim = Held | _MultiLock | Mapping[str, Any] | str | bytes
 
 #: The locks that protect a write: a ticket, a multi-lock, a grant, its JSON (text or parsed), or a list of those.
-Claims: TypeAlias = _Claim | Sequence[_Claim]
+type Claims = _Claim | Sequence[_Claim]
 
 
 class Statement(NamedTuple):

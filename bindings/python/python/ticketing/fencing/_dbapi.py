@@ -154,7 +154,8 @@ def in_sqlite_transaction(connection: Any) -> bool:
     """Returns whether a transaction is open or starts with the next write."""
     if connection.in_transaction:
         return True
-    # Added in Python 3.12. -1 selects legacy transaction control, and only that mode begins a transaction on a write.
+    # -1 selects legacy transaction control, and only that mode begins a transaction on a write.
+    # aiosqlite does not expose the attribute.
     autocommit = getattr(connection, "autocommit", -1)
     return connection.isolation_level is not None and autocommit == -1
 

@@ -1,7 +1,5 @@
 """Fencing errors. Each is raised before the write, and the transaction is rolled back."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from .._errors import TicketError

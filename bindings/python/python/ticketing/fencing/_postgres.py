@@ -1,7 +1,5 @@
 """Fencing on PostgreSQL with any driver, through a function that executes a statement."""
 
-from __future__ import annotations
-
 import inspect
 import warnings
 from asyncio import CancelledError

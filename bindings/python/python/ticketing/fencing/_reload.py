@@ -3,8 +3,6 @@
 Expiring them would drop pending changes by cascade, and make attribute access raise in an async session.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict, deque
 from collections.abc import Iterable, Iterator, Mapping
 from datetime import date, time, timedelta

@@ -4,8 +4,6 @@ An object does not record the schema that it came from, so a reload would read a
 precede the first guard, so the listeners are global. They use Core events, which do not affect the ORM's loading.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 from weakref import WeakKeyDictionary, WeakSet

@@ -10,8 +10,6 @@
 Create the fence table in a migration: `migrations.RunSQL(ticketing.fencing.schema("postgresql"))`.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from django.db import DEFAULT_DB_ALIAS, connections

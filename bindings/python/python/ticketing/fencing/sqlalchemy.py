@@ -1,4 +1,4 @@
-"""Fencing in a SQLAlchemy transaction. Requires SQLAlchemy 2.0.43 or newer.
+"""Fencing in a SQLAlchemy transaction. Requires SQLAlchemy 2.1 or newer.
 
 >>> from sqlalchemy import Engine
 >>> from sqlalchemy.orm import Session
