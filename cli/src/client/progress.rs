@@ -3,7 +3,6 @@
 //! A spinner erases its line, which under `xargs -P` or `make -j` can contain the holder's password prompt. It is
 //! therefore drawn only if no other program shares the terminal.
 
-use std::convert::Infallible;
 use std::future;
 use std::io::{self, IsTerminal as _};
 use std::time::Duration;
@@ -40,13 +39,13 @@ pub(crate) async fn with_progress<T>(
     tokio::select! {
         biased;
         result = wait => result,
-        never = show(message) => match never {},
+        never = show(message) => never,
     }
 }
 
-async fn show(message: impl AsyncFn() -> String) -> Infallible {
+async fn show(message: impl AsyncFn() -> String) -> ! {
     if !io::stderr().is_terminal() {
-        return future::pending().await;
+        future::pending::<!>().await;
     }
     tokio::time::sleep(SHOW_AFTER).await;
     let mut spinner = None;
@@ -63,7 +62,7 @@ async fn show(message: impl AsyncFn() -> String) -> Infallible {
                 spinner.set_draw_target(ProgressDrawTarget::hidden());
             } else if style == Some(Style::Line) {
                 output::note(&text);
-                return future::pending().await;
+                future::pending::<!>().await;
             }
             spinner.iter().for_each(ProgressBar::tick);
             tokio::time::sleep(SHOW_EVERY / SPINNER_FRAMES).await;

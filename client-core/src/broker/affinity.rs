@@ -77,7 +77,7 @@ impl Affinity {
     fn update(&self, Lane(index): Lane, change: impl FnMut(u64) -> Option<u64>) {
         if let Some(state) = self.0.get(index) {
             // An error means that no change was needed.
-            let _ = state.fetch_update(Ordering::Relaxed, Ordering::Relaxed, change);
+            let _ = state.try_update(Ordering::Relaxed, Ordering::Relaxed, change);
         }
     }
 }

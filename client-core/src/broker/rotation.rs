@@ -45,12 +45,12 @@ impl Rotation {
     /// Ends the batch because a session has dequeued its requests. Later ones would miss that write.
     pub(super) fn end_batch(&self) {
         let decrement = |writes: usize| writes.checked_sub(1);
-        let stays = self.sticky_writes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, decrement).is_ok();
+        let stays = self.sticky_writes.try_update(Ordering::Relaxed, Ordering::Relaxed, decrement).is_ok();
         let rounded = |count: usize| {
             if stays { Some(count - count % MAX_BATCH) } else { count.checked_next_multiple_of(MAX_BATCH) }
         };
         // On overflow, the batch simply runs to its full size.
-        let _ = self.requests.fetch_update(Ordering::Relaxed, Ordering::Relaxed, rounded);
+        let _ = self.requests.try_update(Ordering::Relaxed, Ordering::Relaxed, rounded);
     }
 }
 

@@ -45,7 +45,7 @@ pub(crate) struct Acquisition {
 struct State {
     lifecycle: Lifecycle,
     /// `None` once the jobs have started. No other is deferred after that.
-    deferred: Option<SmallVec<[DeferredJob; MAX_DEFERRED]>>,
+    deferred: Option<SmallVec<DeferredJob, MAX_DEFERRED>>,
     /// The earliest time at which one of them is needed.
     due: u64,
     is_loss_logged: bool,

@@ -46,7 +46,7 @@ fn renewal_threshold(lease_secs: u8) -> u64 {
 }
 
 /// One value for each lock of an acquire. Most acquires have a single lock, which needs no allocation.
-pub(crate) type PerLock<T> = SmallVec<[T; 1]>;
+pub(crate) type PerLock<T> = SmallVec<T, 1>;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Lifecycle {

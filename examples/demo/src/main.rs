@@ -16,6 +16,9 @@ use ticketing_server::{Server, Settings, StartError};
 use tokio::signal::ctrl_c;
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
+// Only the features of these dependencies matter, as the manifest explains.
+#[cfg(feature = "workspace-features")]
+use {futures as _, regex_syntax as _, rustix as _, ticketing_cluster as _};
 
 const KEY: &str = "seat:12";
 const WAIT: Duration = Duration::from_secs(30);

@@ -107,8 +107,7 @@ impl Access {
     /// Counts the session toward the quota, unless the tenant has reached it.
     fn count(&mut self, shared: &Shared) -> bool {
         let (state, quota) = (&self.tenant.state, self.tenant.max_connections());
-        if state.connections.fetch_update(Relaxed, Relaxed, |open| (open < quota).then(|| open + 1)).is_err()
-        {
+        if state.connections.try_update(Relaxed, Relaxed, |open| (open < quota).then(|| open + 1)).is_err() {
             return false;
         }
         (self.is_counted, self.overflow) = (true, None);
@@ -145,8 +144,7 @@ impl Access {
         if !state.must_shrink.load(Relaxed) && !shared.is_short_of_connections() {
             return true;
         }
-        if state.connections.fetch_update(Relaxed, Relaxed, |open| (open > quota).then(|| open - 1)).is_err()
-        {
+        if state.connections.try_update(Relaxed, Relaxed, |open| (open > quota).then(|| open - 1)).is_err() {
             state.must_shrink.store(false, Relaxed);
             return true;
         }

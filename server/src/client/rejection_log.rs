@@ -53,7 +53,7 @@ impl RejectionLog {
         };
         let now = now.max(1);
         let due = |last| (last == 0 || now.saturating_sub(last) >= INTERVAL).then_some(now);
-        last.fetch_update(Ordering::Relaxed, Ordering::Relaxed, due).is_ok()
+        last.try_update(Ordering::Relaxed, Ordering::Relaxed, due).is_ok()
     }
 }
 

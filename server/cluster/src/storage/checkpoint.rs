@@ -9,8 +9,8 @@ use std::path::{Path, PathBuf};
 
 use openraft::entry::RaftEntry as _;
 use redb::{
-    Database, Durability, ReadOnlyTable, ReadableDatabase as _, ReadableTable as _, Table, TableDefinition,
-    TableError, WriteTransaction,
+    CompactionMode, Database, Durability, ReadOnlyTable, ReadableDatabase as _, ReadableTable as _, Table,
+    TableDefinition, TableError, WriteTransaction,
 };
 use serde::{Serialize, de::DeserializeOwned};
 use ticketing_engine::Nanos;
@@ -59,6 +59,8 @@ const SHRINK_ABOVE_BYTES: u64 = 10 << 20;
 pub(super) struct Checkpoint {
     path: PathBuf,
     database: Database,
+    /// Holds the whole-file lock that [`Self::open`] tests.
+    _lock: Option<File>,
 }
 
 /// A builder that verifies the whole database on open. Corruption must be detected before the node
@@ -85,11 +87,14 @@ impl Checkpoint {
         let _ = file.unlock();
         rewritten.map_err(DataDirError::io(path, "rewrite"))?;
         let database = builder().open(path).map_err(|error| Problem::from(error).at(path, "open"))?;
-        Ok(Self::of(database, path))
+        // redb opens only an unlocked file, and then takes byte-range locks, which the test above does not see on
+        // Linux. Where the two kinds conflict, as on NFS, macOS and Windows, this fails and is not needed.
+        let _ = file.try_lock();
+        Ok(Self { _lock: Some(file), ..Self::of(database, path) })
     }
 
     pub(super) fn of(database: Database, path: &Path) -> Self {
-        Self { path: path.to_owned(), database }
+        Self { path: path.to_owned(), database, _lock: None }
     }
 
     /// Creates a database for a new node.
@@ -116,7 +121,9 @@ impl Checkpoint {
     /// Returns the unused space of a large database to the file system.
     pub(super) fn shrink(&mut self) -> Result<(), DataDirError> {
         if self.path.metadata().is_ok_and(|file| file.len() > SHRINK_ABOVE_BYTES) {
-            self.database.compact().map_err(|error| Problem::from(error).at(&self.path, "compact"))?;
+            self.database
+                .compact(CompactionMode::Balanced)
+                .map_err(|error| Problem::from(error).at(&self.path, "compact"))?;
         }
         Ok(())
     }

@@ -6,7 +6,7 @@ use crate::types::calls::decode;
 
 /// Serializes a value. The result is valid only under the same `name`.
 pub(super) fn seal(name: &[u8], value: &impl Serialize) -> Result<Vec<u8>, String> {
-    let bytes = postcard::to_extend(value, vec![0; size_of::<u32>()]);
+    let bytes = postcard::serialize_with_flavor(value, vec![0; size_of::<u32>()]);
     let mut bytes = bytes.map_err(|error| format!("serialization failed: {error}"))?;
     if let Some((head, body)) = bytes.split_first_chunk_mut() {
         *head = checksum(name, body);

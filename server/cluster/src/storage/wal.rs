@@ -320,7 +320,7 @@ impl Wal {
     fn encode(&mut self, commit: u64, value: &impl Serialize) -> Result<usize, io::Error> {
         let mut buffer = std::mem::take(&mut self.buffer);
         buffer.resize(HEADER_BYTES, 0);
-        buffer = postcard::to_extend(value, buffer).map_err(io::Error::other)?;
+        buffer = postcard::serialize_with_flavor(value, buffer).map_err(io::Error::other)?;
         let (head, body) = buffer.split_at_mut(HEADER_BYTES);
         let (commit, len) =
             (commit.to_le_bytes(), u32::try_from(body.len()).map_err(io::Error::other)?.to_le_bytes());

@@ -28,7 +28,7 @@ impl Append {
     /// memory use of a large request.
     pub(crate) fn encode(&self) -> Vec<u8> {
         let bytes = self.request.entries.iter().map(weight).sum();
-        postcard::to_extend(self, Vec::with_capacity(bytes)).unwrap_or_default()
+        postcard::serialize_with_flavor(self, Vec::with_capacity(bytes)).unwrap_or_default()
     }
 
     /// Converts the ages to local proposal times, given that the request arrived at `now`.

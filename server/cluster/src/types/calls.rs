@@ -210,14 +210,11 @@ pub(crate) enum ChunkResponse {
 pub(crate) fn encode(message: &impl Serialize) -> Vec<u8> {
     // Serializing a derived type to memory cannot fail. If it did, the receiver would reject the
     // empty message.
-    postcard::to_allocvec(message).unwrap_or_default()
+    postcard::to_vec(message).unwrap_or_default()
 }
 
 /// Deserializes a message, rejecting trailing bytes.
 pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
-    match postcard::take_from_bytes(bytes) {
-        Ok((message, [])) => Ok(message),
-        Ok((_, rest)) => Err(format!("{} trailing bytes", rest.len())),
-        Err(error) => Err(error.to_string()),
-    }
+    // `Display` omits the cause: it prints only "Pop" for truncated input.
+    postcard::from_bytes_exact(bytes).map_err(|error| format!("invalid encoding: {error:?}"))
 }

@@ -72,7 +72,7 @@ mod tests {
     fn a_member_is_encoded_as_in_earlier_releases() {
         let member = Member::with_addresses(2, "p:1".to_owned(), "c:2".to_owned());
         let bytes = b"\x02\x03p:1\x03c:2";
-        assert_eq!(postcard::to_allocvec(&member).unwrap(), bytes);
+        assert_eq!(postcard::to_vec(&member).unwrap(), bytes);
         assert_eq!(postcard::from_bytes(bytes), Ok(member));
     }
 }

@@ -19,7 +19,7 @@ use crate::types::Share;
 #[derive(Debug)]
 pub(crate) struct Lock {
     /// Most keys are short, and storing them inline saves a cache miss.
-    pub(crate) key: SmallVec<[u8; 24]>,
+    pub(crate) key: SmallVec<u8, 24>,
     holders: Holders,
     /// Boxed because most keys have no waiters.
     pub(crate) queue: Option<Box<Queue>>,

@@ -15,7 +15,7 @@ pub(crate) struct Occupancy {
     /// The number of holders with each limit.
     limits: SmallMap<u16, u32>,
     /// A bitmap of the slots in use. It has at most 1,024 words.
-    slots: SmallVec<[u64; 2]>,
+    slots: SmallVec<u64, 2>,
 }
 
 impl Occupancy {

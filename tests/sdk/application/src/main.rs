@@ -23,6 +23,8 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use clap::Parser;
+// Only `rust-service` uses these. `cargo test` does not build it, and would report them as unused.
+use {anyhow as _, tracing_subscriber as _};
 
 use deployment::Deployment;
 use record::KEYS;

@@ -18,6 +18,8 @@ use std::sync::atomic::Ordering;
 use std::thread;
 use std::time::Instant;
 
+// Only `rust-subject` uses this. `cargo test` does not build it, and would report the dependency as unused.
+use anyhow as _;
 use clap::{Parser, ValueEnum as _};
 use signal_hook::consts::{SIGINT, SIGTERM};
 

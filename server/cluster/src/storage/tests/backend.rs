@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread::sleep;
 use std::time::Duration;
 
-use redb::StorageBackend;
+use redb::{BackendError, StorageBackend};
 
 use super::{clock, identity, same};
 use crate::storage::checkpoint::{Checkpoint, Problem, builder};
@@ -139,27 +139,12 @@ impl DiskFile {
         state.since.push((self.1.clone(), change));
         Ok(())
     }
-}
 
-impl StorageBackend for DiskFile {
-    fn len(&self) -> Result<u64, io::Error> {
-        Ok(self.0.lock().seen.get(&self.1).map_or(0, |bytes| bytes.len() as u64))
+    fn write_at(&self, offset: u64, data: &[u8]) -> Result<(), io::Error> {
+        self.change(Change::Write(offset, data.to_vec()), offset + data.len() as u64)
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), io::Error> {
-        let offset = usize::try_from(offset).unwrap();
-        let state = self.0.lock();
-        let bytes = state.seen.get(&self.1).zip(offset.checked_add(out.len()));
-        let bytes = bytes.and_then(|(bytes, end)| bytes.get(offset..end));
-        out.copy_from_slice(bytes.ok_or(io::ErrorKind::UnexpectedEof)?);
-        Ok(())
-    }
-
-    fn set_len(&self, len: u64) -> Result<(), io::Error> {
-        self.change(Change::Length(len), len)
-    }
-
-    fn sync_data(&self) -> Result<(), io::Error> {
+    fn fsync(&self) -> Result<(), io::Error> {
         let Self(disk, name) = self;
         let (takes, fails, changes) = {
             let mut state = disk.lock();
@@ -184,19 +169,42 @@ impl StorageBackend for DiskFile {
         changes.iter().for_each(|change| change.to(synced));
         Ok(())
     }
+}
 
-    fn write(&self, offset: u64, data: &[u8]) -> Result<(), io::Error> {
-        self.change(Change::Write(offset, data.to_vec()), offset + data.len() as u64)
+impl StorageBackend for DiskFile {
+    fn len(&self) -> Result<u64, BackendError> {
+        Ok(self.0.lock().seen.get(&self.1).map_or(0, |bytes| bytes.len() as u64))
+    }
+
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
+        let offset = usize::try_from(offset).unwrap();
+        let state = self.0.lock();
+        let bytes = state.seen.get(&self.1).zip(offset.checked_add(out.len()));
+        let bytes = bytes.and_then(|(bytes, end)| bytes.get(offset..end));
+        out.copy_from_slice(bytes.ok_or(io::Error::from(io::ErrorKind::UnexpectedEof))?);
+        Ok(())
+    }
+
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
+        Ok(self.change(Change::Length(len), len)?)
+    }
+
+    fn sync_data(&self) -> Result<(), BackendError> {
+        Ok(self.fsync()?)
+    }
+
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
+        Ok(self.write_at(offset, data)?)
     }
 }
 
 impl Output for DiskFile {
     fn write(&mut self, offset: u64, bytes: &[u8]) -> Result<(), io::Error> {
-        StorageBackend::write(self, offset, bytes)
+        self.write_at(offset, bytes)
     }
 
     fn sync(&mut self) -> Result<(), io::Error> {
-        self.sync_data()
+        self.fsync()
     }
 }
 
@@ -223,8 +231,8 @@ impl Directory for Disk {
 
     fn rewrite(&self, name: &str) -> Result<Box<dyn Output>, io::Error> {
         let file = self.file(name);
-        StorageBackend::write(&file, 0, &Directory::read(self, name)?)?;
-        file.sync_data()?;
+        file.write_at(0, &Directory::read(self, name)?)?;
+        file.fsync()?;
         Ok(Box::new(file))
     }
 

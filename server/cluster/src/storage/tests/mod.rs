@@ -20,6 +20,7 @@ use openraft::storage::{RaftLogReader as _, RaftLogStorage as _, RaftLogStorageE
 use crate::node::Cluster;
 use crate::storage::checkpoint;
 use crate::storage::data_dir::DataDir;
+use crate::storage::error::DataDirError;
 use crate::storage::format::Format;
 use crate::storage::identity::Identity;
 use crate::storage::log::Log;
@@ -153,6 +154,19 @@ async fn a_recovered_node_reports_its_identity_immediately() {
     // The runtime is single-threaded, so no spawned task has run yet.
     assert_eq!(cluster.0.hello().cluster, 0xabc);
     assert_eq!((cluster.0.hello().node, cluster.0.hello().incarnation), (2, 77));
+}
+
+/// The second process would rewrite the database while the first one commits to it.
+#[test]
+fn an_open_database_is_not_touched_after_its_lock_file_was_deleted() {
+    let directory = tempfile::tempdir().unwrap();
+    let _first = open(directory.path());
+    std::fs::remove_file(directory.path().join("lock")).unwrap();
+    let database = std::fs::File::open(directory.path().join("node/log.redb")).unwrap();
+    database.set_modified(std::time::UNIX_EPOCH).unwrap();
+    let second = DataDir::take(directory.path()).unwrap().find(&config());
+    assert!(matches!(second, Err(DataDirError::InUse(_))));
+    assert_eq!(database.metadata().unwrap().modified().unwrap(), std::time::UNIX_EPOCH);
 }
 
 #[test]

@@ -22,7 +22,7 @@ pub(super) struct Shares {
 /// A key with at least one share.
 #[derive(Clone)]
 struct SharedKey {
-    key: SmallVec<[u8; 24]>,
+    key: SmallVec<u8, 24>,
     occupancy: Occupancy,
     by_token: SmallMap<u64, Entry>,
     /// The token of each owner.

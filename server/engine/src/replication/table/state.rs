@@ -57,7 +57,7 @@ pub struct Table {
 
 #[derive(Clone, Debug)]
 struct Lock {
-    key: SmallVec<[u8; 24]>,
+    key: SmallVec<u8, 24>,
     owner: u64,
     token: u64,
     since: Nanos,
@@ -68,13 +68,13 @@ struct Lock {
 /// The value that the exclusive holder of a key has declared.
 #[derive(Clone, Debug)]
 struct Value {
-    key: SmallVec<[u8; 24]>,
+    key: SmallVec<u8, 24>,
     value: Box<[u8]>,
 }
 
 #[derive(Clone, Debug)]
 struct Tombstone {
-    key: SmallVec<[u8; 24]>,
+    key: SmallVec<u8, 24>,
     owner: u64,
     since: Nanos,
 }

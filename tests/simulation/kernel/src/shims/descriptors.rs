@@ -3,7 +3,7 @@
 use std::os::fd::{FromRawFd, OwnedFd};
 use std::slice;
 
-use libc::{c_int, c_uint, c_ulong, epoll_event, iovec};
+use libc::{c_int, c_uint, c_ulong, c_void, epoll_event, iovec};
 
 use super::intercept::{intercept, status, unsupported, value};
 use super::sockets::{recv, send};
@@ -30,13 +30,17 @@ fn control(kernel: &mut Kernel, fd: c_int, command: c_int, argument: c_int) -> S
 }
 
 intercept!(
-    fn read(fd: c_int, buffer: *mut u8, length: usize) -> isize {
-        if fd >= FIRST_DESCRIPTOR { recv(fd, buffer, length, 0) } else { real::read(fd, buffer, length) }
+    fn read(fd: c_int, buffer: *mut c_void, length: usize) -> isize {
+        if fd >= FIRST_DESCRIPTOR {
+            recv(fd, buffer.cast(), length, 0)
+        } else {
+            real::read(fd, buffer, length)
+        }
     }
 
-    fn write(fd: c_int, buffer: *const u8, length: usize) -> isize {
+    fn write(fd: c_int, buffer: *const c_void, length: usize) -> isize {
         if fd >= FIRST_DESCRIPTOR {
-            return send(fd, buffer, length, 0);
+            return send(fd, buffer.cast(), length, 0);
         }
         let position = || {
             let appends = real::fcntl(fd, libc::F_GETFL, 0) & libc::O_APPEND != 0;
@@ -45,7 +49,7 @@ intercept!(
         let fitting = with(|kernel| kernel.fitting(fd, position, length));
         let written = value(fitting.map(|length| real::write(fd, buffer, length)));
         if written > 0 {
-            let bytes = slice::from_raw_parts(buffer, written as usize);
+            let bytes = slice::from_raw_parts(buffer.cast::<u8>(), written as usize);
             let offset = || libc::lseek(fd, 0, libc::SEEK_CUR) as usize - bytes.len();
             with(|kernel| kernel.disks.modify(fd, |content| content.write(offset(), bytes)));
         }
@@ -53,11 +57,11 @@ intercept!(
     }
 
     fn writev(fd: c_int, parts: *const iovec, count: c_int) -> isize {
-        let mut bytes = Vec::new();
+        let mut bytes = Vec::<u8>::new();
         for part in slice::from_raw_parts(parts, count as usize) {
             untracked(|| bytes.extend_from_slice(slice::from_raw_parts(part.iov_base.cast(), part.iov_len)));
         }
-        write(fd, bytes.as_ptr(), bytes.len())
+        write(fd, bytes.as_ptr().cast(), bytes.len())
     }
 
     fn sendmsg(fd: c_int, message: *const libc::msghdr, flags: c_int) -> isize {
