@@ -36,13 +36,13 @@ fn every_test_program_compiles() {
     }
 }
 
-/// The header is self-contained and compiles under the oldest C and C++ standards.
+/// The header is self-contained and compiles under the oldest and the newest C and C++ standards.
 #[test]
 #[ignore = "requires g++"]
 fn the_header_is_c89_and_cpp() {
     let source = tool::tests().join("header.c");
     for (compiler, language) in
-        [("gcc", "-std=c89"), ("gcc", "-std=c17"), ("g++", "-std=c++98"), ("g++", "-std=c++20")]
+        [("gcc", "-std=c89"), ("gcc", "-std=c23"), ("g++", "-std=c++98"), ("g++", "-std=c++23")]
     {
         let mut command = Command::new(compiler);
         if compiler == "g++" {

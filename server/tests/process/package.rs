@@ -30,3 +30,11 @@ fn reload_needs_only_shell_builtins() {
         server.wait_log("reloaded");
     }
 }
+
+/// Under `cargo test --release` and in the benchmarks, a debug server would silently distort every result.
+#[test]
+fn tests_run_the_server_of_their_own_profile() {
+    let built = std::path::Path::new(env!("CARGO_BIN_EXE_ticketing-server")).parent().unwrap();
+    let used = ticketing_test_support::binary("ticketing-server", "ticketing-server");
+    assert_eq!(used.parent().unwrap().file_name(), built.file_name(), "{}", used.display());
+}

@@ -7,7 +7,8 @@ use std::sync::{LazyLock, Mutex};
 use std::time::SystemTime;
 use std::{env, fs};
 
-/// Returns the path of the binary `name` of `package`, in the profile of the running test.
+/// Returns the path of the binary `name` of `package`: a debug build for a caller with debug assertions, and
+/// otherwise a release build.
 ///
 /// Plain `cargo test` and `cargo xtask test` build all binaries before any test runs. After a
 /// narrower command, this builds a binary that is missing or stale.
@@ -25,32 +26,21 @@ pub fn binary(package: &str, name: &str) -> PathBuf {
     if let Some(path) = ready.get(name) {
         return path.clone();
     }
-    let (target_dir, profile) = build_location();
-    let path = target_dir.join(&profile).join(name);
+    let path = target_dir().join(if cfg!(debug_assertions) { "debug" } else { "release" }).join(name);
     if !is_fresh(&path) {
-        build(package, name, &target_dir, &profile);
+        build(package, name);
     }
     ready.insert(name.to_owned(), path.clone());
     path
 }
 
-/// The target directory and the profile directory of the running executable.
-fn build_location() -> (PathBuf, String) {
-    let exe = env::current_exe().expect("the path of the running test");
-    let directory = exe
-        .ancestors()
-        .skip(1)
-        .find(|directory| !directory.ends_with("deps") && !directory.ends_with("examples"));
-    if let Some(directory) = directory
-        && let (Some(target_dir), Some(profile)) = (directory.parent(), directory.file_name())
-        && directory.join(".fingerprint").is_dir()
-    {
-        return (target_dir.to_owned(), profile.to_string_lossy().into_owned());
-    }
-    // Doctests run from a temporary directory.
-    let target_dir = env::var_os("CARGO_TARGET_DIR")
-        .map_or_else(|| Path::new(env!("CARGO_MANIFEST_DIR")).join("../../target"), PathBuf::from);
-    (target_dir, "debug".to_owned())
+/// Cargo's target directory: `CARGO_TARGET_DIR`, or else the workspace's default.
+///
+/// The path of the running test cannot reveal it, because Cargo keeps tests in directories whose layout is private.
+#[must_use]
+pub fn target_dir() -> PathBuf {
+    let name = env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into());
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(name)
 }
 
 /// Whether the binary is newer than every source file in its dep-info file.
@@ -72,13 +62,13 @@ fn is_fresh(binary: &Path) -> bool {
     newest.is_some_and(|newest| newest < built)
 }
 
-fn build(package: &str, name: &str, target_dir: &Path, profile: &str) {
+fn build(package: &str, name: &str) {
     let cargo = env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
-    let (profile, selection): (_, &[&str]) = if profile == "debug" {
+    let options: &[&str] = if cfg!(debug_assertions) {
         // These options resolve features as `cargo test` does, so that its build is reused.
-        ("dev", &["--workspace", "--examples", "--bin", name])
+        &["--workspace", "--examples", "--bin", name]
     } else {
-        (profile, &["--package", package, "--bin", name])
+        &["--release", "--package", package, "--bin", name]
     };
     let mut build = Command::new(cargo);
     // Some build scripts rerun if they inherit the variables that Cargo set for this test's package.
@@ -88,9 +78,9 @@ fn build(package: &str, name: &str, target_dir: &Path, profile: &str) {
     }
     let status = build
         .current_dir(env!("CARGO_MANIFEST_DIR"))
-        .args(["build", "--quiet", "--profile", profile, "--target-dir"])
-        .arg(target_dir)
-        .args(selection)
+        .args(["build", "--quiet", "--target-dir"])
+        .arg(target_dir())
+        .args(options)
         .status()
         .expect("cargo can be run");
     assert!(status.success(), "cargo could not build {name}");

@@ -58,7 +58,7 @@ pub mod wire;
 
 use std::time::{Duration, Instant};
 
-pub use binary::binary;
+pub use binary::{binary, target_dir};
 pub use certificate::{Authority, Identity};
 #[cfg(unix)]
 pub use cluster::Cluster;

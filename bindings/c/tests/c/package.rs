@@ -65,7 +65,8 @@ fn builds_with_cmake() {
     fs::write(
         source.join("CMakeLists.txt"),
         format!(
-            "cmake_minimum_required(VERSION 3.13)\nproject(live C)\nfind_package(Threads REQUIRED)\n\
+            "cmake_minimum_required(VERSION 4.4)\nproject(live C)\nset(CMAKE_C_STANDARD 23)\n\
+             find_package(Threads REQUIRED)\n\
              find_package(ticketing {version} REQUIRED)\n\
              add_executable(live live.c)\ntarget_link_libraries(live ticketing::ticketing Threads::Threads)\n\
              add_executable(live_static live.c)\ntarget_link_libraries(live_static ticketing::static Threads::Threads)\n"

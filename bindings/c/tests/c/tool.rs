@@ -6,6 +6,8 @@ use std::process::{Child, ChildStdout, Command, ExitStatus, Stdio};
 use std::sync::OnceLock;
 use std::{env, fs};
 
+use ticketing_test_support::target_dir;
+
 pub(crate) fn crate_dir() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
 }
@@ -30,12 +32,10 @@ pub(crate) fn libs() -> &'static Path {
             return libs.into();
         }
         let cargo = env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
-        let here = env::current_exe().unwrap();
-        let profile = here.ancestors().find(|directory| directory.join(".fingerprint").is_dir()).unwrap();
         let mut build = Command::new(cargo);
         build.current_dir(crate_dir()).args(["build", "--quiet", "--package", "ticketing-c", "--target-dir"]);
-        assert_success(build.arg(profile.parent().unwrap()));
-        profile.to_owned()
+        assert_success(build.arg(target_dir()));
+        target_dir().join("debug")
     })
 }
 
@@ -127,6 +127,7 @@ impl Program {
         }
         let is_cpp = self.source.extension().is_some_and(|extension| extension == "cpp");
         let mut compiler = Command::new(if is_cpp { "g++" } else { "gcc" });
+        compiler.arg(if is_cpp { "-std=gnu++23" } else { "-std=gnu23" });
         compiler.args(["-Wall", "-Wextra", "-Werror", "-Wno-unused-function", "-g", "-O1", "-pthread"]);
         if sanitized {
             compiler.arg("-fsanitize=address,undefined").arg("-fno-sanitize-recover=all");
