@@ -34,6 +34,7 @@ endif
 all:
 	$(if $(LIBS),,cargo build --release --package ticketing-c)
 
+# The Go SDK links `-lticketing-static`, because `-lticketing` would select the shared library.
 install: all
 	install -d $(DESTDIR)$(LIBDIR)/pkgconfig $(DESTDIR)$(LIBDIR)/cmake/ticketing $(DESTDIR)$(INCLUDEDIR)
 	install -m 644 include/ticketing.h $(DESTDIR)$(INCLUDEDIR)/ticketing.h
@@ -41,6 +42,7 @@ install: all
 	$(SET_INSTALL_NAME)
 	ln -sf $(SONAME) $(DESTDIR)$(LIBDIR)/libticketing.$(SUFFIX)
 	install -m 644 $(BUILT)/libticketing_c.a $(DESTDIR)$(LIBDIR)/libticketing.a
+	ln -sf libticketing.a $(DESTDIR)$(LIBDIR)/libticketing-static.a
 	$(FILL) package/ticketing.pc.in > $(DESTDIR)$(LIBDIR)/pkgconfig/ticketing.pc
 	$(FILL) package/ticketing-static.pc.in > $(DESTDIR)$(LIBDIR)/pkgconfig/ticketing-static.pc
 	$(FILL) package/ticketing-config.cmake.in > $(DESTDIR)$(LIBDIR)/cmake/ticketing/ticketing-config.cmake

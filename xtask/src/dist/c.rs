@@ -43,6 +43,8 @@ pub(super) fn package(native: &Native, dist: &Path) -> Result<()> {
     } else {
         files::copy(&native.library("ticketing_c"), &lib.join(soname(target)))?;
         symlink(soname(target), lib.join(target.library("ticketing")))?;
+        // The name that the Go SDK links.
+        symlink("libticketing.a", lib.join("libticketing-static.a"))?;
     }
 
     for template in files::names(&root.join("bindings/c/package"))? {

@@ -100,7 +100,7 @@ func newProject(t *testing.T) *project {
 		go telemetry off
 		go mod init example.com/program
 		cd CLONE
-		tar -c -C "$REPOSITORY" --exclude libticketing.a LICENSE bindings/c bindings/go | tar -x
+		tar -c -C "$REPOSITORY" --exclude libticketing-static.a LICENSE bindings/c bindings/go | tar -x
 		make -C bindings/go clean
 		git init --quiet
 		git add .

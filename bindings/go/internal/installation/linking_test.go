@@ -11,7 +11,7 @@ import (
 
 // Any other symbol could collide with a second Rust library, or with another copy of a C dependency.
 func TestLibraryExportsOnlyItsAPI(t *testing.T) {
-	member := must(exec.Command("ar", "p", "../native/libticketing.a").Output())
+	member := must(exec.Command("ar", "p", "../native/libticketing-static.a").Output())
 	for _, symbol := range must(must(elf.NewFile(strings.NewReader(string(member)))).Symbols()) {
 		isExported := elf.ST_BIND(symbol.Info) != elf.STB_LOCAL && symbol.Section != elf.SHN_UNDEF
 		if isExported && !strings.HasPrefix(symbol.Name, "ticketing_") {
@@ -23,7 +23,7 @@ func TestLibraryExportsOnlyItsAPI(t *testing.T) {
 func TestLibraryOfAnotherVersion(t *testing.T) {
 	p := newProject(t)
 	p.run(commands(t).clone + `cd CLONE/bindings/go/internal/native
-		objcopy --weaken-symbol ticketing_version libticketing.a`)
+		objcopy --weaken-symbol ticketing_version libticketing-static.a`)
 	p.expectError(`printf 'package main\n// const char *ticketing_version(void) { return "0.0.1"; }\nimport "C"' > old.go
 		go run .`, "the linked library has version 0.0.1, but the Go module needs")
 	// An old header also lacks most declarations.

@@ -9,7 +9,7 @@ import "fmt"
 func CheckVersion() error {
 	if linked := C.GoString(C.ticketing_version()); linked != C.TICKETING_VERSION {
 		return fmt.Errorf("the linked library has version %s, but the Go module needs %s: "+
-			"install that version of libticketing.a, and run `go build -a`", linked, C.TICKETING_VERSION)
+			"install that version of libticketing-static.a, and run `go build -a`", linked, C.TICKETING_VERSION)
 	}
 	return nil
 }
