@@ -14,7 +14,7 @@ use crate::{cargo, paths};
 pub(crate) const UPGRADE_TESTS: &str = "binary(=chaos) & test(upgrade::)";
 
 /// The releases whose stored data must open, oldest first. `tests/server/chaos/tests/upgrade.rs` describes each.
-const RELEASES: [&str; 10] = [
+const RELEASES: [&str; 11] = [
     "a623301d9a28e57dd01942ae0f23d382ea1c5391",
     "b8d98caa4e3464ca26a14ea0634f7126b5e48257",
     "efcf43e9058ad77931a60bce530d798343374b2b",
@@ -25,6 +25,7 @@ const RELEASES: [&str; 10] = [
     "3292a725e4456dd7f1bc421b9bedac19a78aa6d5",
     "4af68761d20dfd6df84194f706f3952b34af2666",
     "a50c0d5385b311e984d6d0f6f6a8bbf29514ff92",
+    "f8e7bd9ff5d81c4291eb55eb5144ac3cc29c5439",
 ];
 
 /// Fails unless this clone has the releases in its history.
@@ -59,8 +60,7 @@ fn build_server(commit: &str, servers: &Path) -> Result<()> {
     // The releases have most of their dependencies in common.
     let target = servers.join("target");
     let mut build = cargo::command(["build", "--quiet", "--locked", "--package", "ticketing-server"]);
-    cargo::reuse_allocator(build.args(["--profile", profile]))?;
-    cargo::run(build.current_dir(source).arg("--target-dir").arg(&target))?;
+    cargo::run(build.args(["--profile", profile]).current_dir(source).arg("--target-dir").arg(&target))?;
     fs::copy(target.join(output).join(&name), directory.join(name))?;
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! Upgrades from earlier releases: the stored data of all of them, and running clusters of the latest one.
+//! Upgrades from earlier releases: the stored data of all of them, and running clusters of the latest two.
 
 mod data_directories;
 mod operator_files;
@@ -27,7 +27,8 @@ const V0_5: Release = Release { commit: "6c62af6", level: 5, has_history_files: 
 const V0_6: Release = Release { commit: "b48823f", level: 6, has_history_files: true };
 const V0_7_0: Release = Release { commit: "3292a72", level: 6, has_history_files: true };
 const V0_7_1: Release = Release { commit: "4af6876", level: 6, has_history_files: true };
-const LATEST: Release = Release { commit: "a50c0d5", level: 6, has_history_files: true };
+const V0_7_2: Release = Release { commit: "a50c0d5", level: 6, has_history_files: true };
+const LATEST: Release = Release { commit: "f8e7bd9", level: 6, has_history_files: true };
 
 impl Release {
     /// The path of its server.
@@ -36,8 +37,8 @@ impl Release {
         Path::new(&servers).join(self.commit).join("ticketing-server")
     }
 
-    /// Starts a cluster of this release. The latest release can initialize all earlier ones with the same flags.
+    /// Starts a cluster of this release. 0.7.2 can initialize all of them with the same flags.
     fn start(self, builder: ClusterBuilder) -> Cluster {
-        builder.program(self.server()).start_with_init_of(&LATEST.server())
+        builder.program(self.server()).start_with_init_of(&V0_7_2.server())
     }
 }

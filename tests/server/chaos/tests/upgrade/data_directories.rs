@@ -245,7 +245,29 @@ data_opens! {
     the_data_of_0_6_opens: V0_6,
     the_data_of_0_7_0_opens: V0_7_0,
     the_data_of_0_7_1_opens: V0_7_1,
+    the_data_of_0_7_2_opens: V0_7_2,
     the_data_of_the_latest_release_opens: LATEST,
+}
+
+#[test]
+#[ignore = "requires the servers of earlier releases"]
+fn two_releases_cannot_open_one_directory() {
+    for [first, second] in [[Some(LATEST.server()), None], [None, Some(LATEST.server())]] {
+        let dir = tempfile::tempdir().unwrap();
+        let builder = Server::builder().data_dir(dir.path());
+        let running = builder.clone().program(first).start();
+        let token = Raw::open(running.addr()).take("held", 1, 250);
+        let written = || fs::metadata(dir.path().join("node/log.redb")).unwrap().modified().unwrap();
+        let before = written();
+        // The second attempt finds no lock file, and must be stopped by the lock on the database.
+        for _ in 0..2 {
+            let (_, log) = builder.clone().program(second.clone()).try_start().map(drop).unwrap_err();
+            assert!(log.contains("another process uses this data directory"), "{log}");
+            assert_eq!(written(), before, "{second:?} wrote to the open database");
+            fs::remove_file(dir.path().join("lock")).unwrap();
+        }
+        Raw::open(running.addr()).release_held("held", token);
+    }
 }
 
 #[test]

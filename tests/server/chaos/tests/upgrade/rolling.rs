@@ -1,4 +1,4 @@
-//! A cluster of the latest release is upgraded node by node. An older one is not joined.
+//! A cluster of 0.7.2 or of the latest release is upgraded node by node. An older one is not joined.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -8,7 +8,7 @@ use std::time::Duration;
 use ticketing_chaos::{Cluster, Host, Running, Scrapes};
 use ticketing_test_support::{Raw, metric, wait_until};
 
-use super::{LATEST, Release, V0_1_FIRST, V0_5, V0_7_1};
+use super::{LATEST, Release, V0_1_FIRST, V0_5, V0_7_1, V0_7_2};
 use crate::client::Client;
 use crate::levels::assert_features_work;
 use crate::{TIMEOUT, assert_leader_stayed, finish_and_check, load};
@@ -25,8 +25,8 @@ fn transfer(cluster: &Cluster, running: &Running, to: Host) {
     running.wait_granted(20, TIMEOUT);
 }
 
-/// Starts a cluster of `first`, and restarts each node with the latest release, which leaves the feature level as it is.
-fn cluster_created_by(first: Release, is_durable: bool) -> Cluster {
+/// Starts a cluster of `first`, and restarts each node with `running`. 0.7.2 leaves the feature level as it is.
+fn cluster_created_by(first: Release, running: Release, is_durable: bool) -> Cluster {
     // The log is so short that a restarted node needs a snapshot.
     let builder = Cluster::builder().arg("--log-memory").arg("4096");
     // This selects the longest election timeout. The first release would reject the flag.
@@ -35,8 +35,8 @@ fn cluster_created_by(first: Release, is_durable: bool) -> Cluster {
     let mut cluster = first.start(builder);
     // Without a grant in the log, a later release would wait for the restart grace period.
     Client::new(&cluster).take("created", 0, 1);
-    for host in cluster.hosts().filter(|_| first.commit != LATEST.commit) {
-        cluster.node(host).restart_with(Some(LATEST.server()));
+    for host in cluster.hosts().filter(|_| first.commit != running.commit) {
+        cluster.node(host).restart_with(Some(running.server()));
         cluster.wait_all_voters();
     }
     cluster
@@ -46,15 +46,15 @@ fn leader_metric(cluster: &Cluster, name: &str) -> Option<f64> {
     metric(&cluster.admin_get(cluster.wait_leader(), "/metrics")?.1, name)
 }
 
-/// Upgrades the cluster under load, and rolls it back to the latest release.
-fn upgrade_and_roll_back(first: Release) {
+/// Upgrades a cluster of `previous` under load, and rolls it back. `first` has created the cluster.
+fn upgrade_and_roll_back(first: Release, previous: Release) {
     for is_durable in [false, true] {
-        let mut cluster = cluster_created_by(first, is_durable);
+        let mut cluster = cluster_created_by(first, previous, is_durable);
         let level = |cluster: &Cluster| leader_metric(cluster, "ticketing_feature_level");
         wait_until("the initial level", TIMEOUT, || level(&cluster) == Some(first.level.into()));
         let held = Client::new(&cluster).take("held", 0, 250);
         let running = cluster.load(&load());
-        for (round, program) in [None, Some(LATEST.server())].into_iter().enumerate() {
+        for (round, program) in [None, Some(previous.server())].into_iter().enumerate() {
             for host in cluster.hosts() {
                 running.annotate(&format!("{host:?} restarts as {program:?}"), || {
                     cluster.node(host).restart_with(program.clone());
@@ -78,19 +78,25 @@ fn upgrade_and_roll_back(first: Release) {
 #[test]
 #[ignore = "requires the servers of earlier releases"]
 fn the_latest_release_is_upgraded_and_rolled_back_under_load() {
-    upgrade_and_roll_back(LATEST);
+    upgrade_and_roll_back(LATEST, LATEST);
 }
 
 #[test]
 #[ignore = "requires the servers of earlier releases"]
-fn the_latest_release_is_upgraded_from_feature_level_5() {
-    upgrade_and_roll_back(V0_5);
+fn release_0_7_2_is_upgraded_and_rolled_back_under_load() {
+    upgrade_and_roll_back(V0_7_2, V0_7_2);
 }
 
 #[test]
 #[ignore = "requires the servers of earlier releases"]
-fn the_latest_release_is_upgraded_from_feature_level_1() {
-    upgrade_and_roll_back(V0_1_FIRST);
+fn release_0_7_2_is_upgraded_from_feature_level_5() {
+    upgrade_and_roll_back(V0_5, V0_7_2);
+}
+
+#[test]
+#[ignore = "requires the servers of earlier releases"]
+fn release_0_7_2_is_upgraded_from_feature_level_1() {
+    upgrade_and_roll_back(V0_1_FIRST, V0_7_2);
 }
 
 #[test]
@@ -98,7 +104,7 @@ fn the_latest_release_is_upgraded_from_feature_level_1() {
 fn a_follower_reports_and_finishes_an_upgrade_that_its_leader_has_not_finished() {
     let mut scrapes = Scrapes::new().sustained_longer(Duration::from_hours(24));
     scrapes.scrape_cluster(&Cluster::builder().start());
-    let mut cluster = cluster_created_by(V0_5, true);
+    let mut cluster = cluster_created_by(V0_5, V0_7_2, true);
     let leader = cluster.wait_leader();
     let follower = cluster.hosts().find(|&host| host != leader).unwrap();
     cluster.node(follower).restart_with(None);
