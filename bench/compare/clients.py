@@ -19,7 +19,7 @@ TIMEOUT_SECS = 300
 
 #: The command of each language's worker. `cargo xtask compare` sets the variables if it has built those workers.
 WORKERS = {"Python": [sys.executable, f"{HERE}/worker.py"]}
-if (node := shutil.which(os.environ.get("COMPARE_NODE", "node"))) and (HERE / "node_modules").exists():
+if (node := shutil.which("node")) and (HERE / "node_modules").exists():
     WORKERS["Node"] = [node, f"{HERE}/worker.mjs"]
 if go_worker := os.environ.get("COMPARE_GO_WORKER"):
     WORKERS["Go"] = [go_worker]

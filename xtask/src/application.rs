@@ -144,7 +144,7 @@ impl Service {
             Self::C => cargo::run(
                 Command::new("gcc")
                     .current_dir(paths::root())
-                    .args(["-Wall", "-Wextra", "-Werror", "-pthread", "-Ibindings/c/include"])
+                    .args(["-std=gnu23", "-Wall", "-Wextra", "-Werror", "-pthread", "-Ibindings/c/include"])
                     .args(["tests/sdk/application/c/service.c", "tests/sdk/application/c/work.c"])
                     .arg(paths::debug()?.join("libticketing_c.a"))
                     .args(["-lm", "-ldl", "-o"])

@@ -48,17 +48,6 @@ pub(crate) fn built_suites(names: &[&str]) -> Result<Command> {
     Ok(xtask)
 }
 
-/// Copies the files that `git ls-files ARGS` lists to the same relative paths in `destination`.
-pub(crate) fn copy_files(args: &[impl AsRef<OsStr>], destination: &Path) -> Result<()> {
-    let files = String::from_utf8(output(in_workspace("git".into()).args(["ls-files", "-z"]).args(args))?)?;
-    for file in files.split_terminator('\0').filter(|file| paths::root().join(file).exists()) {
-        let copy = destination.join(file);
-        copy.parent().map(fs::create_dir_all).transpose()?;
-        fs::copy(paths::root().join(file), copy).with_context(|| format!("cannot copy {file}"))?;
-    }
-    Ok(())
-}
-
 /// Runs `command` with inherited output. Fails unless it exits with 0.
 pub(crate) fn run(command: &mut Command) -> Result<()> {
     let status = command.status().with_context(|| format!("cannot start {}", name(command)))?;
@@ -109,14 +98,11 @@ pub(crate) fn build(packages: &[&str]) -> Result<()> {
     run(build.args(packages.iter().flat_map(|package| ["--package", package])))
 }
 
-/// Makes a build in another target directory link the jemalloc that the workspace has already compiled.
-pub(crate) fn reuse_allocator(command: &mut Command) -> Result<()> {
-    let Ok(builds) = fs::read_dir(paths::debug()?.join("build")) else { return Ok(()) };
-    let libraries = builds.flatten().map(|build| build.path().join("out/lib/libjemalloc_pic.a"));
-    if let Some(library) = libraries.into_iter().find(|library| library.is_file()) {
-        command.env("JEMALLOC_OVERRIDE", library);
-    }
-    Ok(())
+/// Replaces jemalloc with an empty file in a command that links nothing. Compiling it takes over a minute.
+pub(crate) fn omit_allocator(command: &mut Command) -> Result<&mut Command> {
+    let library = paths::target("libjemalloc.empty")?;
+    fs::write(&library, "")?;
+    Ok(command.env("JEMALLOC_OVERRIDE", library))
 }
 
 /// Whether `cargo SUBCOMMAND` is installed.

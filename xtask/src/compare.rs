@@ -8,14 +8,7 @@ use std::process::{Command, Stdio};
 use anyhow::Result;
 
 use crate::python::Venv;
-use crate::{cargo, conda, go, java, languages, node, paths};
-
-/// The newest LTS line, which `bench/compare/README.md` also names.
-const NODE_LTS: conda::Program = conda::Program {
-    name: "node",
-    package: "nodejs=26",
-    probe: &["--eval", "assert(process.version.startsWith('v26.'))"],
-};
+use crate::{cargo, go, java, languages, node, paths};
 
 /// Builds what the comparison needs, then replaces this process with it.
 pub(crate) fn run(args: &[String]) -> Result<()> {
@@ -40,10 +33,6 @@ pub(crate) fn run(args: &[String]) -> Result<()> {
     compare.arg(paths::root().join("bench/compare/run.py")).args(args).stdin(Stdio::null());
     // Packages are installed without bytecode, so each worker would compile them again.
     compare.env_remove("PYTHONDONTWRITEBYTECODE");
-    // Without micromamba, the installed Node.js runs. The results name the version.
-    if has_node && NODE_LTS.require().is_ok() {
-        compare.env("COMPARE_NODE", NODE_LTS.install()?);
-    }
     if has_go {
         compare.env("COMPARE_GO_WORKER", build_go_worker(&release)?);
         build_etcd(&release)?;

@@ -17,15 +17,10 @@ pub(crate) fn require() -> Result<()> {
     Ok(())
 }
 
-/// Installs a package, such as `python=3.10`, into a new environment. Returns the directory of its programs.
+/// Installs a package, such as `mdbook=0.5`, into a new environment. Returns the directory of its programs.
 pub(crate) fn install(package: &str, prefix: &Path) -> Result<PathBuf> {
-    install_all(&[package], prefix)
-}
-
-/// Like [`install`], for several packages.
-pub(crate) fn install_all(packages: &[impl AsRef<OsStr>], prefix: &Path) -> Result<PathBuf> {
     let mut create = Command::new("micromamba");
-    create.args(["create", "--quiet", "--yes", "--channel", "conda-forge"]).args(packages);
+    create.args(["create", "--quiet", "--yes", "--channel", "conda-forge"]).arg(package);
     cargo::run(create.arg("--prefix").arg(prefix).stdin(Stdio::null()))?;
     Ok(prefix.join("bin"))
 }

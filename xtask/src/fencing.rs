@@ -1,7 +1,7 @@
 //! Tests the fencing helpers against temporary database servers.
 
 use std::io::{BufRead as _, BufReader};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 
 use anyhow::{Context as _, Result, ensure};
@@ -11,10 +11,10 @@ use crate::{cargo, conda, go, java, node, paths, python};
 /// The manifest of the Rust tests.
 pub(crate) const RUST: &str = "tests/sdk/fencing/rust/Cargo.toml";
 
-pub(crate) const NODE: &str = "tests/sdk/fencing/node";
+const NODE: &str = "tests/sdk/fencing/node";
 
 /// The Python SDK's tests that use the databases.
-pub(crate) const PYTHON: [&str; 9] = [
+const PYTHON: [&str; 9] = [
     "tests/test_fencing.py",
     "tests/test_fencing_django.py",
     "tests/test_fencing_docs.py",
@@ -46,7 +46,9 @@ pub(crate) fn test() -> Result<()> {
 
     let mut python = python::pytest()?;
     python.args(PYTHON);
-    let node = node_tests(&paths::root().join(NODE));
+    let mut node = Command::new("node");
+    node.args(["--test", "fencing.test.mjs", "libraries.test.mjs"]);
+    node.current_dir(paths::root().join(NODE)).stdin(Stdio::null());
     let mut go = Command::new(go_tests()?);
     go.current_dir(paths::root().join(GO)).env("TICKETING_SERVER_BIN", paths::program("ticketing-server")?);
     let mut java = java::maven()?;
@@ -62,16 +64,6 @@ pub(crate) fn test() -> Result<()> {
         cargo::run(databases.expose(&mut tests))?;
     }
     Ok(())
-}
-
-/// The command that runs the tests in [`NODE`] or in a copy of it.
-pub(crate) fn node_tests(directory: &Path) -> Command {
-    let mut tests = Command::new("node");
-    tests
-        .args(["--test", "fencing.test.mjs", "libraries.test.mjs"])
-        .current_dir(directory)
-        .stdin(Stdio::null());
-    tests
 }
 
 fn go_tests() -> Result<PathBuf> {

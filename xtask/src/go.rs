@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Result, ensure};
 
 use crate::{cargo, paths, tools};
 
@@ -27,9 +27,6 @@ const OTHER_MODULES: [&str; 7] = [
     "tests/sdk/lifecycle/go/goose",
 ];
 
-/// The oldest Go that builds [`STATICCHECK`].
-const MIN_VERSION: (u32, u32) = (1, 26);
-
 const STATICCHECK: &str = "honnef.co/go/tools/cmd/staticcheck@v0.8.2";
 
 /// Two cores hide races, and would run only two tests at a time, although most tests only wait.
@@ -51,15 +48,8 @@ const SLOW_INSTALLATION_TESTS: &str =
 
 /// Fails unless a supported Go and the tools for cgo are installed.
 pub(crate) fn require() -> Result<()> {
-    let required = format!("requires Go {}.{} or newer (https://go.dev/dl)", MIN_VERSION.0, MIN_VERSION.1);
-    let version = setting("GOVERSION").with_context(|| format!("{required}: go not found"))?;
-    ensure!(major_and_minor(&version) >= Some(MIN_VERSION), "{required}: found {version}");
+    tools::require_version(&["go", "version"], (1, 27), "Go 1.27 or newer (https://go.dev/dl)")?;
     tools::require(&["gcc", "make", "git"])
-}
-
-fn major_and_minor(version: &str) -> Option<(u32, u32)> {
-    let mut numbers = version.strip_prefix("go")?.split(|c: char| !c.is_ascii_digit()).map(str::parse);
-    Some((numbers.next()?.ok()?, numbers.next()?.ok()?))
 }
 
 /// Installs the library and compiles the real-time tests, so that nothing compiles while they run.
@@ -116,7 +106,7 @@ pub(crate) fn test_integrations() -> Result<()> {
 }
 
 /// The command that tests a module.
-pub(crate) fn module_tests(module: &str) -> Result<Command> {
+fn module_tests(module: &str) -> Result<Command> {
     let mut tests = command(module, &["test", "-count=1", "./..."])?;
     tests.env("GOMAXPROCS", PROCESSORS);
     Ok(tests)

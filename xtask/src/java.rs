@@ -2,12 +2,11 @@
 
 use std::process::{Command, Stdio};
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::Result;
 
-use crate::{cargo, paths};
+use crate::{cargo, paths, tools};
 
-pub(crate) const PROJECT: &str = "bindings/java";
-const MIN_VERSION: u32 = 17;
+const PROJECT: &str = "bindings/java";
 
 /// Selects the Spring Boot starter and the modules that it needs.
 const SPRING: [&str; 5] =
@@ -15,23 +14,16 @@ const SPRING: [&str; 5] =
 
 /// Tests the compiled classes of every module except the parent. A lifecycle phase would recompile Kotlin while
 /// real-time tests run, so this names the goals.
-pub(crate) const TEST_GOALS: [&str; 4] = ["--projects", "!.", "jar:jar", "surefire:test"];
+const TEST_GOALS: [&str; 4] = ["--projects", "!.", "jar:jar", "surefire:test"];
 
 /// Fails unless a supported JDK and Maven are installed.
 pub(crate) fn require() -> Result<()> {
-    let required = format!(
-        "requires JDK {MIN_VERSION} or newer, with Maven (Debian: apt install default-jdk-headless maven)"
-    );
-    let output = cargo::output(Command::new("javac").arg("--version").stdin(Stdio::null()));
-    let version = String::from_utf8(output.with_context(|| format!("{required}: javac not found"))?)?;
-    ensure!(major(&version) >= Some(MIN_VERSION), "{required}: found {}", version.trim());
-    ensure!(cargo::succeeds(Command::new(program()).arg("--version")), "{required}: mvn not found");
-    Ok(())
-}
-
-/// Parses output such as `javac 17.0.15`.
-fn major(version: &str) -> Option<u32> {
-    version.split(|it: char| !it.is_ascii_digit()).find(|digits| !digits.is_empty())?.parse().ok()
+    tools::require_version(&["javac", "--version"], (25, 0), "JDK 25 or newer (https://adoptium.net)")?;
+    tools::require_version(
+        &[program(), "--version"],
+        (3, 10),
+        "Maven 3.10 or newer (https://maven.apache.org)",
+    )
 }
 
 /// Compiles the modules, the Spring Boot starter, their tests and the services of the application test.
@@ -52,11 +44,9 @@ pub(crate) fn test() -> Result<()> {
     cargo::run(maven()?.arg("-DforkCount=2").args(TEST_GOALS))
 }
 
-/// Tests the Spring Boot starter with Spring Boot 4, and then the same classes with 3.5.
+/// Tests the Spring Boot starter.
 pub(crate) fn test_spring() -> Result<()> {
-    cargo::run(maven()?.arg("package").args(SPRING))?;
-    let modules = ["-Pspring,spring-boot-3", "--projects", "client,junit,micrometer,spring-boot-starter"];
-    cargo::run(maven()?.args(modules).args(["jar:jar", "surefire:test"]))
+    cargo::run(maven()?.arg("package").args(SPRING))
 }
 
 /// Returns a Maven command that uses the debug builds of the native library and the server.

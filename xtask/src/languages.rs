@@ -100,7 +100,7 @@ fn c(release: &Path) -> Result<PathBuf> {
     fs::copy(release.join("libticketing_c.so"), release.join("libticketing.so.1"))?;
     let program = release.join("ticketing-c-cycles");
     let mut compiler = Command::new("cc");
-    compiler.args(["-O2", "-pthread", "-o"]).arg(&program);
+    compiler.args(["-std=gnu23", "-O2", "-pthread", "-o"]).arg(&program);
     compiler.arg(package.join("bench/cycles.c")).arg("-I").arg(package.join("include"));
     compiler.arg("-L").arg(release).arg("-lticketing_c").arg("-Wl,-rpath").arg(release);
     cargo::run(compiler.stdin(Stdio::null()))?;

@@ -4,20 +4,17 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Result, ensure};
 
-use crate::{cargo, paths};
+use crate::{cargo, paths, tools};
 
 const PACKAGE: &str = "bindings/node";
 
-pub(crate) const FRAMEWORKS: &str = "tests/sdk/frameworks/node";
+const FRAMEWORKS: &str = "tests/sdk/frameworks/node";
 
 const BATCHING_EXAMPLE: &str = "examples/batching/node";
 
 pub(crate) const CHECKOUT_EXAMPLE: &str = "examples/checkout/node";
-
-/// The oldest Node.js with `--test-concurrency`.
-const MIN_VERSION: (u32, u32) = (20, 10);
 
 /// The tests that only run tsc.
 const TYPE_TESTS: &str = "types.test.mjs";
@@ -30,19 +27,10 @@ const FAULTY_ADDON: &str = "ticketing-node-with-faults.node";
 
 /// Fails unless a supported Node.js and npm are installed.
 pub(crate) fn require() -> Result<()> {
-    let required = format!(
-        "requires Node.js {}.{} or newer, with npm (https://nodejs.org/en/download)",
-        MIN_VERSION.0, MIN_VERSION.1
-    );
-    let version = evaluate("process.versions.node").with_context(|| format!("{required}: node not found"))?;
-    ensure!(major_and_minor(&version) >= Some(MIN_VERSION), "{required}: found {version}");
-    ensure!(cargo::succeeds(&mut npm(&["--version"])), "{required}: npm not found");
+    let required = "Node.js 26 or newer, with npm (https://nodejs.org/en/download)";
+    tools::require_version(&["node", "--version"], (26, 0), required)?;
+    ensure!(cargo::succeeds(&mut npm(&["--version"])), "requires {required}: npm not found");
     Ok(())
-}
-
-fn major_and_minor(version: &str) -> Option<(u32, u32)> {
-    let mut numbers = version.split('.').map(str::parse);
-    Some((numbers.next()?.ok()?, numbers.next()?.ok()?))
 }
 
 /// Installs the SDK's development dependencies and builds both addons.
@@ -56,7 +44,7 @@ pub(crate) fn prepare() -> Result<()> {
 
 /// Runs tsc.
 pub(crate) fn check() -> Result<()> {
-    cargo::run(tests(MIN_VERSION)?.args(files(|file| file == TYPE_TESTS)?))?;
+    cargo::run(tests()?.args(files(|file| file == TYPE_TESTS)?))?;
     install_batching_example()?;
     cargo::run(npm(&["run", "--silent", "check"]).current_dir(paths::root().join(BATCHING_EXAMPLE)))
 }
@@ -69,12 +57,12 @@ pub(crate) fn install_batching_example() -> Result<()> {
 /// Runs the SDK's other tests.
 pub(crate) fn test() -> Result<()> {
     let builds = files(|file| BUILD_TESTS.contains(&file))?;
-    cargo::run(&mut sdk_tests(MIN_VERSION)?).and(cargo::run(tests(MIN_VERSION)?.args(builds)))
+    cargo::run(&mut sdk_tests()?).and(cargo::run(tests()?.args(builds)))
 }
 
-/// The tests of the SDK's behaviour, for this version of Node.js or a newer one.
-pub(crate) fn sdk_tests(version: (u32, u32)) -> Result<Command> {
-    let mut tests = tests(version)?;
+/// The tests of the SDK's behaviour.
+pub(crate) fn sdk_tests() -> Result<Command> {
+    let mut tests = tests()?;
     tests.args(files(|file| file != TYPE_TESTS && !BUILD_TESTS.contains(&file))?);
     Ok(tests)
 }
@@ -89,11 +77,11 @@ fn files(is_selected: impl Fn(&str) -> bool) -> Result<Vec<PathBuf>> {
     Ok(files)
 }
 
-fn tests(version: (u32, u32)) -> Result<Command> {
+fn tests() -> Result<Command> {
     let (package, built) = (paths::root().join(PACKAGE), paths::debug()?);
     let mut tests = Command::new("node");
     // By default, two cores run one file at a time, although most tests only wait.
-    tests.arg("--test").args((version >= MIN_VERSION).then_some("--test-concurrency=3"));
+    tests.args(["--test", "--test-concurrency=3"]);
     tests.current_dir(&package).stdin(Stdio::null());
     tests.env("TICKETING_BUILT", &built).env("TICKETING_FAULTY_ADDON", built.join(FAULTY_ADDON));
     Ok(tests)
@@ -101,25 +89,14 @@ fn tests(version: (u32, u32)) -> Result<Command> {
 
 /// Installs the frameworks, and links the SDK.
 pub(crate) fn install_frameworks() -> Result<()> {
-    let can_require_esm = evaluate("process.features.require_module")? == "true";
-    ensure!(
-        can_require_esm,
-        "NestJS requires Node.js 20.19, 22.12 or newer (https://nodejs.org/en/download)"
-    );
     install(FRAMEWORKS, &["--ignore-scripts"])
 }
 
 /// Tests the adapters and recipes with the real frameworks.
 pub(crate) fn test_frameworks() -> Result<()> {
     install_frameworks()?;
-    cargo::run(&mut framework_tests(&paths::root().join(FRAMEWORKS))?)
-}
-
-/// The command of [`test_frameworks`], for [`FRAMEWORKS`] or a copy of it.
-pub(crate) fn framework_tests(directory: &Path) -> Result<Command> {
     let mut tests = npm(&["test"]);
-    tests.current_dir(directory).env("TICKETING_BUILT", paths::debug()?);
-    Ok(tests)
+    cargo::run(tests.current_dir(paths::root().join(FRAMEWORKS)).env("TICKETING_BUILT", paths::debug()?))
 }
 
 /// Regenerates the type definitions if Node.js is installed. The SDK's tests check that they are current.
@@ -150,33 +127,16 @@ pub(crate) fn install_addon(addon: &Path) -> Result<()> {
 
 /// Runs `npm install OPTIONS` in a directory of the workspace.
 pub(crate) fn install(directory: &str, options: &[&str]) -> Result<()> {
-    // `npm ci` would recompile the SQLite driver every time.
-    let mut install = install_command(Path::new("node"))?;
-    cargo::run(install.arg("--no-save").args(options).current_dir(paths::root().join(directory)))
-}
-
-/// `npm install`, set up to compile addons for the program `node`.
-pub(crate) fn install_command(node: &Path) -> Result<Command> {
-    let mut install = npm(&["install", "--no-audit", "--no-fund"]);
-    // The SQLite driver is I/O-bound, and optimizing it takes minutes.
-    install.envs([("CFLAGS", "-O0"), ("CXXFLAGS", "-O0")]);
-    // Use the local headers, if there are any, instead of downloading them.
-    let prefix = PathBuf::from(evaluate_with(node, "path.resolve(process.execPath, '../..')")?);
-    if prefix.join("include/node/node.h").exists() {
-        install.env("npm_config_nodedir", prefix);
-    }
+    // `npm ci` would download and unpack every package again.
+    let mut install = npm(&["install", "--no-audit", "--no-fund", "--no-save"]);
     // Any existing file prevents the download of Prisma's migration engine, which no test uses.
     install.env("PRISMA_SCHEMA_ENGINE_BINARY", std::env::current_exe()?);
-    Ok(install)
+    cargo::run(install.args(options).current_dir(paths::root().join(directory)))
 }
 
 /// Evaluates a JavaScript expression in the package's directory.
 fn evaluate(expression: &str) -> Result<String> {
-    evaluate_with(Path::new("node"), expression)
-}
-
-fn evaluate_with(node: &Path, expression: &str) -> Result<String> {
-    let mut node = Command::new(node);
+    let mut node = Command::new("node");
     node.args(["--print", expression]).current_dir(paths::root().join(PACKAGE)).stdin(Stdio::null());
     Ok(String::from_utf8(cargo::output(&mut node)?)?.trim().to_owned())
 }

@@ -2,7 +2,7 @@
 
 use std::env::consts::EXE_SUFFIX;
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
 use anyhow::{Context as _, Result, bail};
@@ -27,7 +27,7 @@ const PACKAGE_TESTS: &str = "tests/test_package.py";
 const FRAMEWORK_TESTS: &str = "tests/frameworks";
 
 /// What they need in addition to [`TEST_REQUIREMENTS`].
-pub(crate) const FRAMEWORK_REQUIREMENTS: &str = "bindings/python/tests/frameworks/requirements.txt";
+const FRAMEWORK_REQUIREMENTS: &str = "bindings/python/tests/frameworks/requirements.txt";
 
 const CHECKOUT_REQUIREMENTS: &str = "examples/checkout/python/requirements.txt";
 
@@ -36,12 +36,12 @@ pub(crate) fn require() -> Result<()> {
     interpreter().map(drop)
 }
 
-/// A Python 3.10 or newer that can create virtual environments.
+/// A Python 3.15 or newer that can create virtual environments.
 pub(crate) fn interpreter() -> Result<&'static str> {
-    const PROBE: &str = "import sys, venv, ensurepip; sys.exit(sys.version_info < (3, 10))";
-    let names = ["python3", "python3.14", "python3.13", "python3.12", "python3.11", "python3.10"];
+    const PROBE: &str = "import sys, venv, ensurepip; sys.exit(sys.version_info < (3, 15))";
+    let names = ["python3", "python3.15"];
     let found = names.into_iter().find(|name| cargo::succeeds(Command::new(name).args(["-c", PROBE])));
-    found.context("requires Python 3.10 or newer with venv (Debian: apt install python3-venv)")
+    found.context("requires Python 3.15 or newer with venv (https://www.python.org/downloads)")
 }
 
 /// Builds the wheel and installs it with the test requirements. The workspace's own build of the library has tokio's
@@ -69,13 +69,17 @@ pub(crate) fn install_checkout_example() -> Result<()> {
 
 /// Runs the SDK's other tests.
 pub(crate) fn test() -> Result<()> {
-    cargo::run(&mut Venv::new(TEST_VENV)?.sdk_tests()?).and(cargo::run(pytest()?.arg(PACKAGE_TESTS)))
+    let mut tests = pytest()?;
+    tests.args([TYPE_TESTS, PACKAGE_TESTS, FRAMEWORK_TESTS].iter().flat_map(|path| ["--ignore", path]));
+    // Most of them wait for leases and timeouts, not for the CPU.
+    cargo::run(tests.args(["--numprocesses", "4"])).and(cargo::run(pytest()?.arg(PACKAGE_TESTS)))
 }
 
 /// Tests the adapters and recipes with Celery, Django, APScheduler and tooz.
 pub(crate) fn test_frameworks() -> Result<()> {
     install_frameworks()?;
-    cargo::run(&mut Venv::new(TEST_VENV)?.framework_tests()?)
+    // The five deployment tests mostly wait. `loadgroup` deals out tests singly, so that they run concurrently.
+    cargo::run(pytest()?.args([FRAMEWORK_TESTS, "--numprocesses", "5", "--dist", "loadgroup"]))
 }
 
 /// Adds the frameworks to the environment of [`prepare`].
@@ -139,35 +143,13 @@ impl Venv {
         Ok(pytest)
     }
 
-    /// The tests of the SDK's behaviour.
-    pub(crate) fn sdk_tests(&self) -> Result<Command> {
-        let mut tests = self.pytest()?;
-        tests.args([TYPE_TESTS, PACKAGE_TESTS, FRAMEWORK_TESTS].iter().flat_map(|path| ["--ignore", path]));
-        // Most of them wait for leases and timeouts, not for the CPU.
-        tests.args(["--numprocesses", "4"]);
-        Ok(tests)
-    }
-
-    /// The command of [`test_frameworks`].
-    pub(crate) fn framework_tests(&self) -> Result<Command> {
-        let mut tests = self.pytest()?;
-        // The five deployment tests mostly wait. `loadgroup` deals out tests singly, so that they run concurrently.
-        tests.args([FRAMEWORK_TESTS, "--numprocesses", "5", "--dist", "loadgroup"]);
-        Ok(tests)
-    }
-
     /// Creates the environment if needed, and installs a requirements file of the workspace.
     pub(crate) fn install(&self, requirements: &str) -> Result<()> {
-        self.create(interpreter()?)?;
-        cargo::run(self.pip_install().args(["--requirement", requirements]))
-    }
-
-    pub(crate) fn create(&self, python: impl AsRef<Path>) -> Result<()> {
         if !self.program("python").exists() {
-            let mut create = Command::new(python.as_ref());
+            let mut create = Command::new(interpreter()?);
             cargo::run(create.args(["-m", "venv"]).arg(self.root.join("venv")).stdin(Stdio::null()))?;
         }
-        Ok(())
+        cargo::run(self.pip_install().args(["--requirement", requirements]))
     }
 
     /// Also builds the SDK's wheel in a Cargo profile and installs it. `requirements` must include maturin.
@@ -181,11 +163,9 @@ impl Venv {
         // A concurrent debug build of the workspace would replace the library.
         let target = if profile == "dev" { self.root.join("target") } else { paths::target("")? };
         cargo::run(build.env("CARGO_TARGET_DIR", target))?;
-        self.install_wheel(&self.wheel()?)
-    }
-
-    pub(crate) fn install_wheel(&self, wheel: &Path) -> Result<()> {
-        cargo::run(self.pip_install().args(["--no-index", "--no-deps", "--force-reinstall"]).arg(wheel))
+        cargo::run(
+            self.pip_install().args(["--no-index", "--no-deps", "--force-reinstall"]).arg(self.wheel()?),
+        )
     }
 
     pub(crate) fn pip_install(&self) -> Command {

@@ -24,7 +24,8 @@ impl Report {
     pub(crate) fn run(steps: impl FnOnce(&mut Self)) -> Result<()> {
         let mut report = Self::default();
         steps(&mut report);
-        report.finish(true);
+        // The error below replaces the exit code.
+        let _ = report.finish(true);
         let failed = report.steps.iter().filter(|(_, outcome, _)| !matches!(outcome, Outcome::Passed));
         let failed: Vec<_> = failed.map(|(name, outcome, _)| format!("{name} {}", outcome.text())).collect();
         ensure!(failed.is_empty(), "{}", failed.join("; "));

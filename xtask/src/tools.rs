@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::{env, fs};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
 
 use crate::cargo;
 
@@ -15,10 +15,8 @@ const PACKAGES: &[(&str, &str)] = &[
     ("cc", "gcc"),
     ("etcd", "etcd-server"),
     ("ip", "iproute2"),
-    ("javac", "default-jdk-headless"),
     ("libpq.so", "libpq-dev"),
     ("musl-gcc", "musl-tools"),
-    ("mvn", "maven"),
     ("nft", "nftables"),
     ("nm", "binutils"),
     ("pgbouncer", "pgbouncer"),
@@ -70,6 +68,24 @@ pub(crate) fn require(tools: &[&str]) -> Result<()> {
     let (names, packages) = missing(tools);
     ensure!(names.is_empty(), "requires {} (Debian: apt install {})", names.join(", "), packages.join(" "));
     Ok(())
+}
+
+/// Fails unless `command` prints a version of at least `minimum`, which is a major and a minor version.
+/// `required` names that version, and says where to get it.
+pub(crate) fn require_version(command: &[&str], minimum: (u32, u32), required: &str) -> Result<()> {
+    let (program, args) = command.split_first().context("the command is empty")?;
+    let output = cargo::output(Command::new(program).args(args).stdin(Stdio::null()));
+    let output =
+        String::from_utf8(output.with_context(|| format!("requires {required}: cannot run {program}"))?)?;
+    let found = output.lines().next().unwrap_or_default();
+    ensure!(major_and_minor(found) >= Some(minimum), "requires {required}: found {found}");
+    Ok(())
+}
+
+/// Parses the first version in text such as `go version go1.27.5 linux/amd64` or `javac 25`.
+fn major_and_minor(text: &str) -> Option<(u32, u32)> {
+    let mut numbers = text.split(|it: char| !it.is_ascii_digit()).filter_map(|digits| digits.parse().ok());
+    Some((numbers.next()?, numbers.next().unwrap_or(0)))
 }
 
 /// The tools that are not installed, and their Debian packages.

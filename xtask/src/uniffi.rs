@@ -1,12 +1,12 @@
 //! The generated Swift and Ruby sources, and the Ruby gem.
 
-use std::fs;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
+use std::{env, fs};
 
 use anyhow::{Result, ensure};
 
-use crate::{cargo, paths};
+use crate::{cargo, conda, paths};
 
 const GENERATED: &str = "bindings/uniffi/generated";
 const GEM: &str = "bindings/uniffi/ruby";
@@ -68,6 +68,20 @@ pub(crate) fn test_gem() -> Result<()> {
 /// The command of [`test_gem`].
 pub(crate) fn gem_tests() -> Result<Command> {
     ruby("test/all.rb")
+}
+
+/// Tests the installed gem on the newest Ruby of conda-forge. The gem loads its library through ffi, so every Ruby
+/// uses the same installation.
+pub(crate) fn test_newest_ruby() -> Result<()> {
+    let prefix = paths::target("newest-ruby")?;
+    paths::remove(&prefix)?;
+    let bin = conda::install("ruby", &prefix)?;
+    let path = env::var_os("PATH").unwrap_or_default();
+    let path = env::join_paths([bin].into_iter().chain(env::split_paths(&path)))?;
+    let mut install = Command::new("gem");
+    install.args(["install", "--conservative", "--no-document", "ffi"]).stdin(Stdio::null());
+    cargo::run(install.env("PATH", &path))?;
+    cargo::run(gem_tests()?.env("PATH", path))
 }
 
 /// Tests the installed gem with `ActiveRecord` and PostgreSQL.

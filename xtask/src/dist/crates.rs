@@ -62,9 +62,7 @@ pub(super) fn check(consumer: &Consumer, dist: &Path, client: &str) -> Result<()
     let commit =
         "git init --quiet && git -c user.name=test -c user.email= commit --quiet --allow-empty -m test";
     cargo::run(files::command("sh", &consumer.directory).args(["-c", commit]))?;
-    let mut build = in_project(consumer, &["build", "--workspace"]);
-    cargo::reuse_allocator(&mut build)?;
-    cargo::run(&mut build)?;
+    cargo::run(&mut in_project(consumer, &["build", "--workspace"]))?;
     consumer.has_programs("target/debug")?;
     for name in ["ticketing", "ticketing-server"] {
         let mut program = Command::new(consumer.directory.join("target/debug").join(name));

@@ -112,7 +112,7 @@ impl Installed {
 
     fn test_node(&self) -> Result<()> {
         // A released addon has no injected faults.
-        self.run(node::sdk_tests((20, 10))?.env_remove("TICKETING_FAULTY_ADDON"))
+        self.run(node::sdk_tests()?.env_remove("TICKETING_FAULTY_ADDON"))
     }
 
     fn test_go(&self) -> Result<()> {

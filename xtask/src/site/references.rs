@@ -24,7 +24,8 @@ pub(super) const GENERATORS: [(&str, Generator); 8] = [
 
 const DOXYGEN: conda::Program = conda::Program { name: "doxygen", package: "doxygen", probe: &["--version"] };
 
-const TYPEDOC: [&str; 2] = ["--package=typedoc@0.28.20", "--package=typescript@5.9.3"];
+/// `TypeDoc` does not support TypeScript 7.
+const TYPEDOC: [&str; 2] = ["--package=typedoc@0.28.20", "--package=typescript@6.0.3"];
 
 fn doxygen(output: &Path) -> Result<()> {
     let header = scratch("c")?.join("ticketing.h");

@@ -10,7 +10,7 @@ use crate::cargo::{self, FENCING_FEATURES};
 use crate::report::Report;
 use crate::{conda, deploy, go, java, node, paths, python, version};
 
-const OXLINT: &str = "oxlint@1.99.0";
+const OXLINT: &str = "oxlint@1.101.0";
 
 pub(super) fn steps(report: &mut Report) {
     report.step("lock-files", lock_files);
@@ -80,8 +80,7 @@ fn clippy() -> Result<()> {
     selections.into_iter().try_for_each(|selection| {
         let mut clippy = cargo::command(["clippy", "--target-dir"]);
         clippy.arg(paths::target("clippy")?).args(selection).args(["--", "-D", "warnings"]);
-        cargo::reuse_allocator(&mut clippy)?;
-        cargo::run(&mut clippy)
+        cargo::run(cargo::omit_allocator(&mut clippy)?)
     })
 }
 

@@ -11,7 +11,6 @@ mod inputs;
 mod lint;
 mod macos;
 mod manual;
-mod matrix;
 mod needs;
 mod nextest;
 mod passes;

@@ -5,7 +5,7 @@ use std::process::Command;
 
 use anyhow::{Result, ensure};
 
-use super::releases;
+use super::{macos, releases};
 use crate::{cargo, conda, go, java, node, python, tools, uniffi};
 
 type Step = fn() -> Result<()>;
@@ -51,15 +51,24 @@ pub(super) const PYTHON: Need =
 pub(super) const NODE: Need = Need { build: Some(node::prepare), ..named("Node.js", &[], node::require) };
 pub(super) const GO: Need =
     Need { build: Some(go::prepare), ..named("Go", &["gcc", "make", "git"], go::require) };
-pub(super) const JAVA: Need =
-    Need { build: Some(java::prepare), ..named("Java", &["javac", "mvn"], java::require) };
+pub(super) const JAVA: Need = Need { build: Some(java::prepare), ..named("Java", &[], java::require) };
 pub(super) const RUBY: Need = Need {
     build: Some(uniffi::install_gem),
     ..named("Ruby", &["ruby", tools::RUBY_FFI], uniffi::require_ruby)
 };
-pub(super) const C_TOOLS: Need = tools(&["gcc", "g++", "nm", "pkg-config", "valgrind", "cmake"]);
+pub(super) const C_COMPILERS: Need = named("GCC, CMake", &[], || {
+    for compiler in ["gcc", "g++"] {
+        tools::require_version(
+            &[compiler, "-dumpfullversion"],
+            (16, 0),
+            "GCC 16 or newer (https://gcc.gnu.org)",
+        )?;
+    }
+    tools::require_version(&["cmake", "--version"], (4, 4), "CMake 4.4 or newer (https://cmake.org/download)")
+});
+pub(super) const C_TOOLS: Need = tools(&["nm", "pkg-config", "valgrind"]);
 pub(super) const PACKAGING: Need =
-    named("every SDK's toolchain, help2man", &["javac", "mvn", "ruby", tools::RUBY_FFI, "help2man"], || {
+    named("every SDK's toolchain, help2man", &["ruby", tools::RUBY_FFI, "help2man"], || {
         [PYTHON, NODE, GO, JAVA, RUBY, tools(&["help2man"])].iter().try_for_each(Need::check)
     });
 
@@ -80,6 +89,7 @@ pub(super) const WINE: Need =
 pub(super) const MUSL_TARGET: Need = named("Rust's musl target", &[], || {
     require_target(&format!("{}-unknown-linux-musl", std::env::consts::ARCH))
 });
+pub(super) const MACOS_TARGET: Need = named("Rust's macOS target", &[], || require_target(macos::TARGET));
 pub(super) const WINDOWS_TARGET: Need =
     named("Rust's MinGW target", &[], || require_target("x86_64-pc-windows-gnu"));
 

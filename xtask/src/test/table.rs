@@ -3,7 +3,7 @@
 use anyhow::Result;
 
 use super::needs::*;
-use super::{admin_api, conformance, examples, lint, macos, manual, matrix, releases, rust, status_page};
+use super::{admin_api, conformance, examples, lint, macos, manual, releases, rust, status_page};
 use crate::report::Report;
 use crate::{
     application, demo, deploy, dist, fencing, go, instructions, java, lifecycle, node, python, uniffi,
@@ -71,7 +71,7 @@ pub(super) const SUITES: &[Suite] = &[
     suite("rust", Ci, 5, "`cargo test`, every conformance case, and the generated files",
         &[RUST_TESTS], || Report::run(rust::steps)),
     suite("c", Ci, 3, "The C SDK",
-        &[C_TOOLS], || conformance::check(&["c", "c-blocking", "c-queue"], rust::test_c)),
+        &[C_COMPILERS, C_TOOLS], || conformance::check(&["c", "c-blocking", "c-queue"], rust::test_c)),
     suite("python", Ci, 3, "The Python SDK",
         &[PYTHON], || conformance::check(&["python", "python-blocking"], python::test)),
     suite("node", Ci, 2, "The Node.js SDK", &[NODE], || conformance::check(&["node"], node::test)),
@@ -96,7 +96,7 @@ pub(super) const SUITES: &[Suite] = &[
         &[tools(&["valgrind"])], instructions::compare),
 
     suite("wire-variants", Periodic, 10, "The SDK suites with every byte cut and malformed frame",
-        &[C_TOOLS, PYTHON, NODE, GO, JAVA, RUBY], conformance::test_wire_variants),
+        &[C_COMPILERS, C_TOOLS, PYTHON, NODE, GO, JAVA, RUBY], conformance::test_wire_variants),
     suite("lifecycle", Periodic, 15, "Every SDK and adapter through the same endings and host events",
         &[ROOT, PYTHON, NODE, GO, JAVA, RUBY, REDIS], lifecycle::test),
     suite("application", Periodic, 4, "A service in each language against one cluster, with injected faults",
@@ -118,29 +118,20 @@ pub(super) const SUITES: &[Suite] = &[
     suite("spring", Release, 6, "The Spring Boot starter", &[JAVA], java::test_spring),
     suite("active-record", Periodic, 1, "The Ruby guide's database recipe",
         &[RUBY, PYTHON.toolchain(), POSTGRES, tools(&crate::tools::ACTIVE_RECORD)], uniffi::test_active_record),
-    suite("python-versions", Periodic, 18, "The oldest and newest Python and frameworks",
-        &[PYTHON, CONDA, DATABASES], || matrix::test(&matrix::python::RUNTIME)),
-    suite("node-versions", Periodic, 12, "The oldest and newest Node.js and frameworks",
-        &[NODE, PYTHON.toolchain(), CONDA, DATABASES], || matrix::test(&matrix::node::RUNTIME)),
-    suite("go-versions", Periodic, 10, "The oldest and newest Go and frameworks",
-        &[GO, CONDA], || matrix::test(&matrix::go::RUNTIME)),
-    suite("java-versions", Periodic, 15, "The oldest and newest JDK and frameworks",
-        &[JAVA, PYTHON.toolchain(), CONDA, DATABASES], || matrix::test(&matrix::java::RUNTIME)),
-    suite("ruby-versions", Periodic, 3, "The oldest and newest Ruby",
-        &[RUBY, CONDA], || matrix::test(&matrix::ruby::RUNTIME)),
+    suite("ruby-versions", Periodic, 2, "The Ruby SDK on the newest Ruby", &[RUBY, CONDA], uniffi::test_newest_ruby),
 
     suite("release", Release, 22, "The SDKs' tests and the lifecycle test against the installed release files",
-        &[ROOT, PACKAGING, C_TOOLS], || Report::run(dist::release_steps)),
+        &[ROOT, PACKAGING, C_COMPILERS, C_TOOLS], || Report::run(dist::release_steps)),
     suite("packages", Release, 10, "Each release file installs without Rust, and acquires a lock",
-        &[ROOT, PACKAGING, C_TOOLS, CONDA, DEBIAN, CARGO_DEB], || Report::run(dist::steps)),
+        &[ROOT, PACKAGING, C_COMPILERS, C_TOOLS, CONDA, DEBIAN, CARGO_DEB], || Report::run(dist::steps)),
     suite("publication", Periodic, 10, "The uploads of RELEASING.md to loopback registries, and installation by name",
         &[ROOT, PACKAGING, tools(&["curl", "ip"])], dist::rehearse),
     suite("macos", Periodic, 5, "The workspace, its tests and the demo compile for macOS",
-        &[CONDA, PYTHON.toolchain()], macos::check),
+        &[MACOS_TARGET, PYTHON.toolchain()], macos::check),
     suite("musl", Periodic, 10, "The musl packages in a root without glibc",
         &[ROOT, PACKAGING, MUSL_TARGET, DEBIAN, tools(&["musl-gcc", "ip", "pip3"])], || manual::run("musl")),
     suite("wine", Periodic, 20, "The Windows packages under Wine",
-        &[PACKAGING, C_TOOLS, CONDA, WINDOWS_TARGET, WINE], || manual::run("windows")),
+        &[PACKAGING, C_COMPILERS, C_TOOLS, CONDA, WINDOWS_TARGET, WINE], || manual::run("windows")),
     suite("upgrade", Release, 4, "A rolling upgrade from the latest release, and the stored data of every release",
         &[HISTORY, tools(&["promtool", "ip", "tc", "nft"])], releases::upgrade),
     suite("rustdoc", Release, 2, "Links in the Rust API documentation", &[], lint::rustdoc),
@@ -165,7 +156,7 @@ pub(super) const SUITES: &[Suite] = &[
     suite("manual-rust", Periodic, 4, "The Rust guide in a new project", &[POSTGRES], || manual::with_programs("rust")),
     suite("manual-uniffi", Periodic, 8, "The generated Swift binding", &[ROOT, DEBIAN], manual::uniffi),
     suite("manual-from-source", Periodic, 5, "Builds from a clone, with an empty home directory",
-        &[PACKAGING, C_TOOLS], || manual::run("from-source")),
+        &[PACKAGING, C_COMPILERS, C_TOOLS], || manual::run("from-source")),
     suite("manual-packages", Periodic, 10, "Each package of the server, built on a minimal Debian",
         &[ROOT, DEBIAN], || manual::run("packages")),
     suite("manual-containers", Periodic, 5, "The image and Compose",
