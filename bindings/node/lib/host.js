@@ -1,18 +1,18 @@
 'use strict';
 
 // What CommonJS provides, for a package that is bundled into an ES module. There, `require` throws for built-in modules
-// and `__filename` is undefined. `process.getBuiltinModule` exists from Node.js 20.16 and 22.3.
+// and `__filename` is undefined.
 
-const { AsyncLocalStorage, AsyncResource } = process.getBuiltinModule?.('node:async_hooks') ?? require('node:async_hooks');
-const diagnosticsChannel = process.getBuiltinModule?.('node:diagnostics_channel') ?? require('node:diagnostics_channel');
-const events = process.getBuiltinModule?.('node:events') ?? require('node:events');
-const fs = process.getBuiltinModule?.('node:fs') ?? require('node:fs');
-const { createRequire } = process.getBuiltinModule?.('node:module') ?? require('node:module');
-const path = process.getBuiltinModule?.('node:path') ?? require('node:path');
-const timers = process.getBuiltinModule?.('node:timers') ?? require('node:timers');
-const { fileURLToPath } = process.getBuiltinModule?.('node:url') ?? require('node:url');
-const { types } = process.getBuiltinModule?.('node:util') ?? require('node:util');
-const vm = process.getBuiltinModule?.('node:vm') ?? require('node:vm');
+const { AsyncLocalStorage, AsyncResource } = process.getBuiltinModule('node:async_hooks');
+const diagnosticsChannel = process.getBuiltinModule('node:diagnostics_channel');
+const events = process.getBuiltinModule('node:events');
+const fs = process.getBuiltinModule('node:fs');
+const { createRequire } = process.getBuiltinModule('node:module');
+const path = process.getBuiltinModule('node:path');
+const timers = process.getBuiltinModule('node:timers');
+const { fileURLToPath } = process.getBuiltinModule('node:url');
+const { types } = process.getBuiltinModule('node:util');
+const vm = process.getBuiltinModule('node:vm');
 
 const { bundleUrl } = require('./bundle-url.js');
 

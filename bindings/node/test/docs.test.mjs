@@ -9,7 +9,7 @@ import path from 'node:path';
 import { test } from 'node:test';
 import { pathToFileURL } from 'node:url';
 
-import { Process, project, repository, start, startServer } from './support.mjs';
+import { Process, project, repository, start, startServer, tsc } from './support.mjs';
 
 const require = createRequire(import.meta.url);
 
@@ -53,8 +53,8 @@ test('the TypeScript examples compile and run', async (t) => {
       return `example-${index}.mts`;
     }),
   );
-  const options = ['--strict', '--module', 'node16', '--target', 'es2022', '--lib', 'es2022,esnext.disposable', '--types', 'node'];
-  execFileSync(process.execPath, [require.resolve('typescript/bin/tsc'), ...options, ...files], { cwd: directory, stdio: 'inherit' });
+  const options = ['--strict', '--module', 'nodenext', '--target', 'esnext', '--lib', 'esnext', '--types', 'node'];
+  execFileSync(process.execPath, [tsc, ...options, ...files], { cwd: directory, stdio: 'inherit' });
   for (const file of files) {
     const { code, text } = await new Process(t, process.execPath, [path.join(directory, file.replace('.mts', '.mjs'))]).ended;
     assert.equal(code, 0, text);

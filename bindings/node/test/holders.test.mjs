@@ -5,15 +5,12 @@ import { rm, writeFile } from 'node:fs/promises';
 import path from 'node:path';
 import { test } from 'node:test';
 
-import { transform } from 'esbuild';
-
 import { TicketBroker } from '../index.mjs';
 import { Process, binary, connect, program, start, startServer, temporary, until, warnings } from './support.mjs';
 
-/** Runs a program that can use `using` and `gc`, and returns its output. */
+/** Runs a program that can use `gc`, and returns its output. */
 async function output(t, source) {
-  const { code } = await transform(source, { target: 'node20' });
-  return (await (await program(t, code, { args: ['--expose-gc'] })).ended).text;
+  return (await (await program(t, source, { args: ['--expose-gc'] })).ended).text;
 }
 
 test('garbage collection never ends a block that awaits forever', async (t) => {

@@ -126,13 +126,9 @@ test('a bundle runs with the package bundled or external', { skip }, async (t) =
   assert.equal(run(process.execPath, [app, addr]), 'bigint\n');
 
   // An ES module has no `require` or `__filename`. It is imported, so that it is not the entry point either.
-  if (process.getBuiltinModule) {
-    const imports = "import 'ticketing'; import 'ticketing/fencing'; import 'ticketing/testing'; import './common.cjs';";
-    await build({ ...common, format: 'esm', stdin: { contents: imports, resolveDir: directory }, outfile: path.join(elsewhere, 'app.mjs') });
-    assert.equal(run(process.execPath, ['-e', 'import(process.argv[1])', path.join(elsewhere, 'app.mjs'), addr]), 'bigint\n');
-  } else {
-    t.diagnostic('ES module bundles require Node.js 20.16');
-  }
+  const imports = "import 'ticketing'; import 'ticketing/fencing'; import 'ticketing/testing'; import './common.cjs';";
+  await build({ ...common, format: 'esm', stdin: { contents: imports, resolveDir: directory }, outfile: path.join(elsewhere, 'app.mjs') });
+  assert.equal(run(process.execPath, ['-e', 'import(process.argv[1])', path.join(elsewhere, 'app.mjs'), addr]), 'bigint\n');
 
   await build({ ...common, format: 'esm', external: ['ticketing'], entryPoints: ['esm.mjs'], outfile: 'external/app.mjs' });
   assert.equal(run(process.execPath, ['external/app.mjs', addr]), 'true true\n');

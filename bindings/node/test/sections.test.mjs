@@ -1,16 +1,19 @@
 // Critical sections start with enough lease time left, hold their lock until they end, and report their outcome.
 
 import assert from 'node:assert/strict';
+import { execFileSync } from 'node:child_process';
+import { mkdtempDisposableSync, readFileSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import path from 'node:path';
 import { Readable } from 'node:stream';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 
 import { transform } from 'esbuild';
-import ts from 'typescript';
 
 import { Ticket, TicketClosed, TicketInsufficientLease, TicketNotHeld, TicketTimeout } from '../index.mjs';
 import { Bridge } from '../lib/bridge.js';
-import { busy, connect, failure, run, start, startServer, until, warnings } from './support.mjs';
+import { busy, connect, failure, run, start, startServer, tsc, until, warnings } from './support.mjs';
 
 test('a grant that ages while the event loop is blocked is released if too little lease remains', async (t) => {
   const broker = await start(t);
@@ -103,42 +106,50 @@ test('under a second name, a lease without keep is a time limit, and an error of
 
 test('a using scope fails after its lease has expired', async (t) => {
   const { addr } = await startServer(t);
-  const { code } = await transform(
-    `
-      const late = () => new Promise((resolve) => setTimeout(resolve, 1500));
-      async function sell(key, section) {
-        await using ticket = await broker.acquire(key, { lease: 1 });
-        return await late().then(section);
-      }
-      async function sellSync(key, options, call = 'acquire') {
-        using ticket = await broker[call](key, { lease: 1, ...options });
-        return await late().then(() => 'sold');
-      }
-      const stale = () => { throw Object.assign(new Error('inside'), { name: 'StaleToken' }); };
-      const sales = [sell('a'), sell('b', stale), sellSync('c'), sellSync('d', { keep: 0 }, 'hold'), sellSync('e', { lease: 60 })];
-      for (const { value, reason } of await Promise.allSettled(sales)) console.log(value ?? (reason.suppressed ?? reason).name);
-    `,
-    { target: 'node20' },
-  );
+  const code = `
+    const late = () => new Promise((resolve) => setTimeout(resolve, 1500));
+    async function sell(key, section) {
+      await using ticket = await broker.acquire(key, { lease: 1 });
+      return await late().then(section);
+    }
+    async function sellSync(key, options, call = 'acquire') {
+      using ticket = await broker[call](key, { lease: 1, ...options });
+      return await late().then(() => 'sold');
+    }
+    const stale = () => { throw Object.assign(new Error('inside'), { name: 'StaleToken' }); };
+    const sales = [sell('a'), sell('b', stale), sellSync('c'), sellSync('d', { keep: 0 }, 'hold'), sellSync('e', { lease: 60 })];
+    for (const { value, reason } of await Promise.allSettled(sales)) console.log(value ?? (reason.suppressed ?? reason).name);
+  `;
   const head = `import { TicketBroker } from './index.mjs'; const broker = TicketBroker.connect(${JSON.stringify(addr)});`;
   const { text } = await run(t, head + code, { args: ['--no-warnings'] });
   assert.equal(text, 'TicketNotHeld\nStaleToken\nTicketNotHeld\nTicketNotHeld\nsold');
 });
 
-/** Compiles a function that uses `using`, which Node.js 20 cannot parse. */
-async function compile(source, compiler = (text) => transform(text, { target: 'node20' })) {
-  const { code } = await compiler(`async function block(broker, keys, section) { ${source} }`);
-  return new Function(`${code}; return block;`)();
+async function awaitUsing(broker, keys, section) {
+  await using held = await broker.acquireAll(keys);
+  return await section(held.signal);
 }
 
-const tsc = (text) => ({ code: ts.transpile(text, { target: ts.ScriptTarget.ES2022 }) });
+/** For an older target, a compiler replaces `using` with its own helpers. Evaluates its output for {@link awaitUsing}. */
+const lowered = (code) => new Function(`${code}; return awaitUsing;`)();
+
+function compileWithTsc(source) {
+  using directory = mkdtempDisposableSync(path.join(tmpdir(), 'ticketing-'));
+  writeFileSync(path.join(directory.path, 'block.ts'), source);
+  execFileSync(process.execPath, [tsc, '--noCheck', '--target', 'es2022', 'block.ts'], { cwd: directory.path });
+  return readFileSync(path.join(directory.path, 'block.js'), 'utf8');
+}
 
 const BLOCKS = {
   withLock: (broker, keys, section) => broker.withLock(keys, (_, signal) => section(signal)),
   'withLock with keep': (broker, keys, section) => broker.withLock(keys, { keep: 3600 }, (_, signal) => section(signal)),
-  'await using': await compile('await using held = await broker.acquireAll(keys); return await section(held.signal);'),
-  'await using with tsc': await compile('await using held = await broker.acquireAll(keys); return await section(held.signal);', tsc),
-  using: await compile('using held = await broker.acquire(keys[0]); return await section(held.signal);'),
+  'await using': awaitUsing,
+  'await using with esbuild': lowered((await transform(String(awaitUsing), { target: 'es2022' })).code),
+  'await using with tsc': lowered(compileWithTsc(String(awaitUsing))),
+  async using(broker, keys, section) {
+    using held = await broker.acquire(keys[0]);
+    return await section(held.signal);
+  },
 };
 
 for (const [name, block] of Object.entries(BLOCKS)) {

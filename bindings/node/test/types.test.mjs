@@ -4,24 +4,22 @@ import assert from 'node:assert/strict';
 import { execFileSync, spawnSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { cp, writeFile } from 'node:fs/promises';
-import { createRequire } from 'node:module';
 import path from 'node:path';
 import { test } from 'node:test';
 
 import * as fencing from '../fencing.mjs';
 import * as ticketing from '../index.mjs';
-import { packageRoot, project } from './support.mjs';
+import { packageRoot, project, tsc } from './support.mjs';
 
-const require = createRequire(import.meta.url);
 const typeFiles = path.join(packageRoot, 'types');
 
 // Creates a project, and a `compile` function that returns the compiler's output.
 async function strictProject(t) {
   const directory = await project(t);
   const strict = ['--strict', '--noEmit', '--exactOptionalPropertyTypes', '--noUncheckedIndexedAccess'];
-  const tsc = [require.resolve('typescript/bin/tsc'), ...strict, '--target', 'es2022', '--types', 'node', '--lib', 'es2022,esnext.disposable'];
+  const command = [tsc, ...strict, '--target', 'es2022', '--types', 'node', '--lib', 'es2022,esnext.disposable'];
   const compile = (...args) => {
-    const { stdout, stderr } = spawnSync(process.execPath, [...tsc, ...args], { cwd: directory, encoding: 'utf8' });
+    const { stdout, stderr } = spawnSync(process.execPath, [...command, ...args], { cwd: directory, encoding: 'utf8' });
     return stdout + stderr;
   };
   return { directory, compile };
@@ -30,8 +28,7 @@ async function strictProject(t) {
 test('valid TypeScript compiles and invalid TypeScript does not', async (t) => {
   const { directory, compile } = await strictProject(t);
   for (const file of ['types.mts', 'types.cts']) await cp(path.join(packageRoot, 'test', file), path.join(directory, file));
-  assert.equal(compile('--module', 'node16', 'types.mts', 'types.cts'), '');
-  // The default module resolution for CommonJS ignores `exports`.
+  assert.equal(compile('--module', 'nodenext', 'types.mts', 'types.cts'), '');
   assert.equal(compile('--module', 'commonjs', 'types.cts'), '');
 });
 
@@ -47,7 +44,7 @@ test('the compiler names a misspelled option in every options type', async (t) =
   };
   const imports = "import { TicketBroker } from 'ticketing';\nimport { schema } from 'ticketing/fencing';\ndeclare const broker: TicketBroker;";
   await writeFile(path.join(directory, 'misspelt.mts'), [imports, ...Object.values(calls)].join('\n'));
-  const output = compile('--module', 'node16', 'misspelt.mts');
+  const output = compile('--module', 'nodenext', 'misspelt.mts');
   for (const options of Object.keys(calls)) assert.ok(output.includes(`'misspelt' does not exist in type '${options}'`), output);
 });
 

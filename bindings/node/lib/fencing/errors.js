@@ -111,10 +111,8 @@ class NoTransaction extends FencingError {
   code = 'no_transaction';
 }
 
-const errors = { FencingError, StaleToken, ForeignDomain, UnusableFence, NoTransaction };
+module.exports = { FencingError, StaleToken, ForeignDomain, UnusableFence, NoTransaction };
 
-for (const [name, { prototype }] of Object.entries(errors)) {
+for (const [name, { prototype }] of Object.entries(module.exports)) {
   Object.defineProperty(prototype, 'name', { value: name, configurable: true, writable: true });
 }
-
-module.exports = { ...errors };

@@ -3,9 +3,9 @@
 // For a guard without `managed`. Knex does not notice that its transaction was rolled back, so its later writes would
 // autocommit.
 //
-// A connection does not show whether Knex owns its transaction: version 3.1 never clears `__knexTxId`, and 3.3 clears
-// it when a nested transaction ends. Aborting the transaction on a guess would return a manual one to the pool still
-// open. The guard therefore rolls back, and this module determines the owner of each later statement from its caller.
+// A connection does not show whether Knex owns its transaction, because Knex clears `__knexTxId` when a nested
+// transaction ends. Aborting the transaction on a guess would return a manual one to the pool still open. The guard
+// therefore rolls back, and this module determines the owner of each later statement from its caller.
 
 const { callStack } = require('../call-stack.js');
 

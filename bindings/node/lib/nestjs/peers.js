@@ -60,9 +60,8 @@ function loadIfInstalled(name) {
 function loadFromApplication(name) {
   try {
     return requireExternal(requireExternal.resolve(name, { paths: [filename, ...process.argv.slice(1, 2)] }));
-  } catch (/** @type {any} */ cause) {
-    const remedy = cause.code === 'ERR_REQUIRE_ESM' ? 'use Node.js 20.19, 22.12 or newer' : `run \`npm install ${name}\``;
-    throw new Error(`ticketing/nestjs cannot load ${name}: ${remedy}`, { cause });
+  } catch (cause) {
+    throw new Error(`ticketing/nestjs cannot load ${name}: run \`npm install ${name}\``, { cause });
   }
 }
 

@@ -50,8 +50,10 @@ export function work(ticket, stop) {
   const { key, token, generation, slot, lossSignal } = ticket;
   return withStore(async (request) => {
     await request(`start ${SERVICE_NAME} ${key} ${token} ${generation} ${slot}`);
-    // An inner `await using` block, whose syntax Node.js 20 lacks. It must not release the lock.
-    await ticket[Symbol.asyncDispose]();
+    {
+      // An inner block must not release the lock.
+      await using _inner = ticket;
+    }
     // A promise cannot be cancelled, so `cancel` is the same as `more`.
     for (let reply; reply !== 'done'; ) {
       if (lossSignal.aborted) {

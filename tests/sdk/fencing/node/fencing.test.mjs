@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { readFile, rm, writeFile } from 'node:fs/promises';
-import { createRequire } from 'node:module';
+import { createRequire, stripTypeScriptTypes } from 'node:module';
 import path from 'node:path';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -16,7 +16,6 @@ import pg from 'pg';
 import { TicketBroker, TicketError } from 'ticketing';
 import { FencingError, ForeignDomain, guardMysql, guardPg, guardSqlite, NoTransaction, schema, StaleToken, UnusableFence } from 'ticketing/fencing';
 import { startServer } from 'ticketing/testing';
-import ts from 'typescript';
 
 import { database, kinds } from './databases.mjs';
 
@@ -407,8 +406,7 @@ for (const kind of ['postgresql', 'mariadb']) {
   }
 }
 
-// These versions mark their connections differently.
-for (const [version, kind] of ['knex', 'knex-3.1', 'minified knex'].flatMap((version) => Object.keys(kinds).map((kind) => [version, kind]))) {
+for (const [version, kind] of ['knex', 'minified knex'].flatMap((version) => Object.keys(kinds).map((kind) => [version, kind]))) {
   /** Returns a Knex with one pooled connection, and a function that guards a connection with a stale token. */
   const fencedKnex = async (t) => {
     const db = await database(t, kind);
@@ -524,7 +522,7 @@ async function example() {
 
 test('the documented example sells unless a newer holder has written', async (t) => {
   const file = new URL('example.mjs', import.meta.url);
-  await writeFile(file, ts.transpile(await example(), { target: ts.ScriptTarget.ES2022 }));
+  await writeFile(file, stripTypeScriptTypes(await example()));
   t.after(() => rm(file));
   const manual = await import(file);
 
@@ -545,8 +543,8 @@ test('TypeScript programs compile against the driver types', async (t) => {
   const here = fileURLToPath(new URL('.', import.meta.url));
   await writeFile(path.join(here, 'example.mts'), await example());
   t.after(() => rm(path.join(here, 'example.mts')));
-  const strict = ['--strict', '--noEmit', '--exactOptionalPropertyTypes', '--module', 'node16', '--target', 'es2022', '--lib', 'es2022,esnext.disposable', '--skipLibCheck', '--types', 'node'];
-  execFileSync(process.execPath, [require.resolve('typescript/bin/tsc'), ...strict, 'types.mts', 'example.mts'], { cwd: here, stdio: 'inherit' });
+  const strict = ['--strict', '--noEmit', '--exactOptionalPropertyTypes', '--module', 'nodenext', '--target', 'es2022', '--lib', 'es2022,esnext.disposable', '--skipLibCheck', '--types', 'node'];
+  execFileSync(process.execPath, ['node_modules/typescript/bin/tsc', ...strict, 'types.mts', 'example.mts'], { cwd: here, stdio: 'inherit' });
 });
 
 test('postgresql: a successor terminates a paused holder, whose process does not crash', async (t) => {
