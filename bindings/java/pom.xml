@@ -34,11 +34,14 @@
     </modules>
 
     <properties>
-        <maven.compiler.release>17</maven.compiler.release>
+        <maven.compiler.release>25</maven.compiler.release>
         <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
-        <junit.version>5.14.5</junit.version>
-        <!-- Also the oldest Kotlin release that can use the Kotlin SDK. -->
-        <kotlin.version>2.2.21</kotlin.version>
+        <hibernate.version>7.4.18.Final</hibernate.version>
+        <junit.version>6.1.3</junit.version>
+        <kotlin.version>2.5.0</kotlin.version>
+        <micrometer.version>1.18.1</micrometer.version>
+        <micrometer-tracing.version>1.8.1</micrometer-tracing.version>
+        <spring.version>7.1.1</spring.version>
         <!-- A daemon is a second JVM, which is slower for small modules. -->
         <kotlin.compiler.daemon>false</kotlin.compiler.daemon>
         <!-- The root of the clone, for a module that is one directory below this file. -->
@@ -65,11 +68,11 @@
             <plugins>
                 <plugin>
                     <artifactId>maven-resources-plugin</artifactId>
-                    <version>3.3.1</version>
+                    <version>3.5.0</version>
                 </plugin>
                 <plugin>
                     <artifactId>maven-compiler-plugin</artifactId>
-                    <version>3.14.1</version>
+                    <version>3.16.0</version>
                     <configuration>
                         <!-- `cargo xtask test java` adds -Werror. Here it would let a newer JDK break an install. -->
                         <showWarnings>true</showWarnings>
@@ -81,10 +84,10 @@
                 </plugin>
                 <plugin>
                     <artifactId>maven-surefire-plugin</artifactId>
-                    <version>3.5.4</version>
+                    <version>3.7.0</version>
                     <configuration>
-                        <!-- With fewer than three processors, CompletableFuture does not use the common pool. -->
-                        <argLine>-XX:ActiveProcessorCount=8 -XX:TieredStopAtLevel=1 -XX:+UseSerialGC</argLine>
+                        <!-- The tests need several threads in the common pool, even on a small machine. -->
+                        <argLine>--enable-native-access=ALL-UNNAMED -XX:ActiveProcessorCount=8 -XX:TieredStopAtLevel=1 -XX:+UseSerialGC</argLine>
                         <systemPropertyVariables>
                             <ticketing.root>${ticketing.root}</ticketing.root>
                         </systemPropertyVariables>
@@ -92,15 +95,15 @@
                 </plugin>
                 <plugin>
                     <artifactId>maven-jar-plugin</artifactId>
-                    <version>3.4.2</version>
+                    <version>3.5.1</version>
                 </plugin>
                 <plugin>
                     <artifactId>maven-deploy-plugin</artifactId>
-                    <version>3.1.4</version>
+                    <version>3.2.0</version>
                 </plugin>
                 <plugin>
                     <artifactId>maven-install-plugin</artifactId>
-                    <version>3.1.4</version>
+                    <version>3.2.0</version>
                 </plugin>
                 <plugin>
                     <groupId>org.jetbrains.kotlin</groupId>
@@ -110,6 +113,8 @@
                         <jvmTarget>${maven.compiler.release}</jvmTarget>
                         <args>
                             <arg>-Werror</arg>
+                            <!-- That file system calls sun.misc.Unsafe, which makes the JVM print a warning. -->
+                            <arg>-Xuse-fast-jar-file-system=false</arg>
                         </args>
                     </configuration>
                     <executions>
@@ -124,7 +129,7 @@
                 <!-- Writes target/classpath for the application and lifecycle tests. -->
                 <plugin>
                     <artifactId>maven-dependency-plugin</artifactId>
-                    <version>3.8.1</version>
+                    <version>3.11.0</version>
                     <executions>
                         <execution>
                             <goals>
@@ -140,7 +145,7 @@
                 <plugin>
                     <groupId>com.diffplug.spotless</groupId>
                     <artifactId>spotless-maven-plugin</artifactId>
-                    <version>3.11.0</version>
+                    <version>3.12.0</version>
                     <configuration>
                         <lineEndings>UNIX</lineEndings>
                         <java>
@@ -152,6 +157,26 @@
                 </plugin>
             </plugins>
         </pluginManagement>
+        <plugins>
+            <plugin>
+                <artifactId>maven-enforcer-plugin</artifactId>
+                <version>3.8.0</version>
+                <executions>
+                    <execution>
+                        <goals>
+                            <goal>enforce</goal>
+                        </goals>
+                        <configuration>
+                            <rules>
+                                <requireMavenVersion>
+                                    <version>3.10</version>
+                                </requireMavenVersion>
+                            </rules>
+                        </configuration>
+                    </execution>
+                </executions>
+            </plugin>
+        </plugins>
     </build>
 
     <profiles>
@@ -203,7 +228,7 @@
                 <plugins>
                     <plugin>
                         <artifactId>maven-source-plugin</artifactId>
-                        <version>3.3.1</version>
+                        <version>3.5.0</version>
                         <executions>
                             <execution>
                                 <goals>

@@ -26,8 +26,7 @@
         <dependency>
             <groupId>org.jetbrains.kotlinx</groupId>
             <artifactId>kotlinx-coroutines-core-jvm</artifactId>
-            <!-- The oldest supported release. Code that is compiled against a newer one fails to link with it. -->
-            <version>1.8.1</version>
+            <version>1.11.0</version>
         </dependency>
         <dependency>
             <groupId>io.github.ticketing-lock</groupId>

@@ -13,23 +13,22 @@
     <name>${project.artifactId}</name>
     <description>Micrometer metrics and traces for the Ticketing client</description>
 
-    <!-- The tests are in the starter, which runs them with the Micrometer of each Spring Boot release. -->
+    <!-- The tests are in the starter. -->
     <dependencies>
         <dependency>
             <groupId>io.github.ticketing-lock</groupId>
             <artifactId>ticketing</artifactId>
         </dependency>
-        <!-- The oldest supported releases: with newer ones, javac selects overloads that these lack. -->
         <dependency>
             <groupId>io.micrometer</groupId>
             <artifactId>micrometer-core</artifactId>
-            <version>1.15.4</version>
+            <version>${micrometer.version}</version>
             <optional>true</optional>
         </dependency>
         <dependency>
             <groupId>io.micrometer</groupId>
             <artifactId>micrometer-tracing</artifactId>
-            <version>1.5.4</version>
+            <version>${micrometer-tracing.version}</version>
             <optional>true</optional>
         </dependency>
     </dependencies>

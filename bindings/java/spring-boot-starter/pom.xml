@@ -14,16 +14,8 @@
     <description>Locked methods, ShedLock, Spring Integration, health and telemetry for Spring Boot</description>
 
     <properties>
-        <!-- The oldest supported releases for Spring Boot 4. Override them to test newer ones. -->
-        <spring-boot.version>4.0.0</spring-boot.version>
-        <spring-integration.version>7.0.0</spring-integration.version>
-        <shedlock.version>7.0.0</shedlock.version>
-        <spring.version>7.0.1</spring.version>
-        <micrometer.version>1.16.0</micrometer.version>
-        <micrometer-tracing.version>1.6.0</micrometer-tracing.version>
-        <hibernate.version>7.1.8.Final</hibernate.version>
-        <jpa.version>3.2.0</jpa.version>
-        <other-health-api>spring-boot-actuator</other-health-api>
+        <spring-boot.version>4.2.1</spring-boot.version>
+        <shedlock.version>7.12.0</shedlock.version>
         <excluded-tests>bank/**</excluded-tests>
     </properties>
 
@@ -46,7 +38,7 @@
         <dependency>
             <groupId>org.springframework.integration</groupId>
             <artifactId>spring-integration-core</artifactId>
-            <version>${spring-integration.version}</version>
+            <version>7.2.1</version>
             <optional>true</optional>
         </dependency>
         <dependency>
@@ -87,7 +79,7 @@
         <dependency>
             <groupId>jakarta.persistence</groupId>
             <artifactId>jakarta.persistence-api</artifactId>
-            <version>${jpa.version}</version>
+            <version>3.2.0</version>
             <optional>true</optional>
         </dependency>
         <dependency>
@@ -102,23 +94,10 @@
                 </exclusion>
             </exclusions>
         </dependency>
-        <!-- The health API moved in Spring Boot 4, so the starter is compiled against both. -->
         <dependency>
             <groupId>org.springframework.boot</groupId>
             <artifactId>spring-boot-health</artifactId>
-            <version>4.0.0</version>
-            <optional>true</optional>
-            <exclusions>
-                <exclusion>
-                    <groupId>*</groupId>
-                    <artifactId>*</artifactId>
-                </exclusion>
-            </exclusions>
-        </dependency>
-        <dependency>
-            <groupId>org.springframework.boot</groupId>
-            <artifactId>spring-boot-actuator</artifactId>
-            <version>3.5.6</version>
+            <version>${spring-boot.version}</version>
             <optional>true</optional>
             <exclusions>
                 <exclusion>
@@ -130,7 +109,7 @@
         <dependency>
             <groupId>com.fasterxml.jackson.core</groupId>
             <artifactId>jackson-annotations</artifactId>
-            <version>2.20</version>
+            <version>2.23</version>
             <optional>true</optional>
         </dependency>
         <dependency>
@@ -153,7 +132,7 @@
         <dependency>
             <groupId>org.awaitility</groupId>
             <artifactId>awaitility</artifactId>
-            <version>4.3.0</version>
+            <version>4.4.1</version>
             <scope>test</scope>
         </dependency>
         <dependency>
@@ -183,13 +162,13 @@
         <dependency>
             <groupId>com.h2database</groupId>
             <artifactId>h2</artifactId>
-            <version>2.3.232</version>
+            <version>2.6.260</version>
             <scope>test</scope>
         </dependency>
         <dependency>
             <groupId>com.google.code.gson</groupId>
             <artifactId>gson</artifactId>
-            <version>2.13.2</version>
+            <version>2.15.0</version>
             <scope>test</scope>
         </dependency>
         <dependency>
@@ -207,7 +186,7 @@
         <dependency>
             <groupId>io.opentelemetry</groupId>
             <artifactId>opentelemetry-sdk-testing</artifactId>
-            <version>1.49.0</version>
+            <version>1.69.1</version>
             <scope>test</scope>
             <exclusions>
                 <exclusion>
@@ -255,12 +234,6 @@
                     </execution>
                 </executions>
             </plugin>
-            <plugin>
-                <artifactId>maven-surefire-plugin</artifactId>
-                <configuration>
-                    <classpathDependencyExcludes>org.springframework.boot:${other-health-api}</classpathDependencyExcludes>
-                </configuration>
-            </plugin>
         </plugins>
     </build>
 
@@ -279,7 +252,7 @@
             <dependencies>
                 <dependency>
                     <groupId>org.springframework.boot</groupId>
-                    <artifactId>spring-boot-starter-web</artifactId>
+                    <artifactId>spring-boot-starter-webmvc</artifactId>
                     <version>${spring-boot.version}</version>
                     <scope>test</scope>
                     <exclusions>
@@ -304,13 +277,13 @@
                 <dependency>
                     <groupId>org.springframework.retry</groupId>
                     <artifactId>spring-retry</artifactId>
-                    <version>2.0.12</version>
+                    <version>2.0.13</version>
                     <scope>test</scope>
                 </dependency>
                 <dependency>
                     <groupId>org.jetbrains.kotlinx</groupId>
                     <artifactId>kotlinx-coroutines-core-jvm</artifactId>
-                    <version>1.8.1</version>
+                    <version>1.11.0</version>
                     <scope>test</scope>
                 </dependency>
                 <!-- With its own dependencies. -->
@@ -321,21 +294,6 @@
                     <optional>true</optional>
                 </dependency>
             </dependencies>
-        </profile>
-        <!-- For `surefire:test` only: one jar serves both releases, so it is tested as compiled for Spring Boot 4. -->
-        <profile>
-            <id>spring-boot-3</id>
-            <properties>
-                <spring-boot.version>3.5.6</spring-boot.version>
-                <spring-integration.version>6.5.2</spring-integration.version>
-                <shedlock.version>6.10.0</shedlock.version>
-                <spring.version>6.2.11</spring.version>
-                <micrometer.version>1.15.4</micrometer.version>
-                <micrometer-tracing.version>1.5.4</micrometer-tracing.version>
-                <hibernate.version>6.6.29.Final</hibernate.version>
-                <jpa.version>3.1.0</jpa.version>
-                <other-health-api>spring-boot-health</other-health-api>
-            </properties>
         </profile>
     </profiles>
 </project>

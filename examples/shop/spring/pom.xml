@@ -4,12 +4,16 @@
     <parent>
         <groupId>org.springframework.boot</groupId>
         <artifactId>spring-boot-starter-parent</artifactId>
-        <version>4.1.0</version>
+        <version>4.2.1</version>
         <relativePath/>
     </parent>
     <groupId>com.example</groupId>
     <artifactId>shop</artifactId>
     <version>1</version>
+
+    <properties>
+        <java.version>25</java.version>
+    </properties>
 
     <repositories>
         <!-- `run` extracts this from the release files. -->
@@ -42,6 +46,17 @@
     <build>
         <finalName>shop</finalName>
         <plugins>
+            <!-- Ticketing's client loads a native library. Without this entry, the JVM prints a warning. -->
+            <plugin>
+                <artifactId>maven-jar-plugin</artifactId>
+                <configuration>
+                    <archive>
+                        <manifestEntries>
+                            <Enable-Native-Access>ALL-UNNAMED</Enable-Native-Access>
+                        </manifestEntries>
+                    </archive>
+                </configuration>
+            </plugin>
             <plugin>
                 <groupId>org.springframework.boot</groupId>
                 <artifactId>spring-boot-maven-plugin</artifactId>

@@ -8,7 +8,7 @@
 
     <properties>
         <kotlin.compiler.daemon>false</kotlin.compiler.daemon>
-        <kotlin.compiler.jvmTarget>17</kotlin.compiler.jvmTarget>
+        <kotlin.compiler.jvmTarget>25</kotlin.compiler.jvmTarget>
         <mdep.outputFile>classpath</mdep.outputFile>
     </properties>
 
@@ -48,11 +48,11 @@
             <plugin>
                 <groupId>org.jetbrains.kotlin</groupId>
                 <artifactId>kotlin-maven-plugin</artifactId>
-                <version>2.2.21</version>
+                <version>2.5.0</version>
             </plugin>
             <plugin>
                 <artifactId>maven-dependency-plugin</artifactId>
-                <version>3.8.1</version>
+                <version>3.11.0</version>
             </plugin>
         </plugins>
     </build>

@@ -45,7 +45,9 @@ class WindowsTest {
 
     private static ProcessBuilder jvm() {
         String java = Support.JAVA_HOME.resolve("bin/java").toString();
-        return new ProcessBuilder(java, "-cp", System.getProperty("java.class.path"), WindowsTest.class.getName());
+        String classPath = System.getProperty("java.class.path");
+        return new ProcessBuilder(
+                java, "--enable-native-access=ALL-UNNAMED", "-cp", classPath, WindowsTest.class.getName());
     }
 
     private static void load(Path parent) throws Exception {

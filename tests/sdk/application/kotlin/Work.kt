@@ -12,7 +12,7 @@ import kotlinx.coroutines.*
 private val name: String = System.getenv("SERVICE_NAME")
 
 /** Blocks a thread that watches only the ticket. The harness can cancel [request]. */
-suspend fun work(ticket: Ticket, request: Job? = null): Unit = withStore { send ->
+suspend fun work(ticket: Ticket, request: Job? = null): Unit = withStore {
     send("start $name ${ticket.key()} ${ticket.token().toULong()} ${ticket.generation().toULong()} ${ticket.slot()}")
     while (true) {
         val loss = ticket.lossReason()
@@ -29,19 +29,25 @@ suspend fun work(ticket: Ticket, request: Job? = null): Unit = withStore { send 
     send("end")
 }
 
-suspend fun report(error: TicketException): Unit = withStore { send ->
+suspend fun report(error: TicketException): Unit = withStore {
     send("error $name ${error.kind().name.lowercase()} ${error.message}")
 }
 
-suspend fun <T> withStore(action: (send: (String) -> String) -> T): T =
+fun interface Store {
+    /** Returns the reply, which most callers ignore. */
+    fun send(line: String): String
+}
+
+suspend fun <T> withStore(action: Store.() -> T): T =
     withContext(Dispatchers.IO) {
         val (host, port) = System.getenv("STORE_ADDRESS").split(":")
         Socket(host, port.toInt()).use { socket ->
             val replies = socket.getInputStream().bufferedReader()
-            action { line ->
+            val store = Store { line ->
                 socket.getOutputStream().write("$line\n".toByteArray())
                 checkNotNull(replies.readLine()) { "the store closed the connection" }
             }
+            store.action()
         }
     }
 
@@ -84,7 +90,7 @@ private suspend fun request(line: String): String =
     CoroutineScope(Dispatchers.IO)
         .async {
             try {
-                withStore { send -> send(line) }
+                withStore { send(line) }
             } catch (error: Exception) {
                 error.printStackTrace()
                 exitProcess(1)

@@ -13,6 +13,7 @@ import java.util.concurrent.Callable;
 import java.util.concurrent.locks.LockSupport;
 
 /** The process of a subject: its settings, its report and its host events. */
+@SuppressWarnings("restricted")
 final class Host {
     static final String CASE = System.getenv("CASE");
     static final String KEY = System.getenv("KEY");

@@ -17,7 +17,7 @@ import org.jspecify.annotations.Nullable;
  * A request to the core. Exactly one of {@code await}, {@code join} and {@code submit} starts it.
  *
  * <p>One reader thread learns which calls have completed. The thread that resumes the caller then claims the result,
- * which rechecks the lease. Callers wait in Java and outside monitors, so they do not pin virtual threads.
+ * which rechecks the lease. Callers wait in Java, not in native code, so they do not pin virtual threads.
  */
 final class Call<T extends @Nullable Object> {
     private static final AtomicLong NEXT_TAG = new AtomicLong();

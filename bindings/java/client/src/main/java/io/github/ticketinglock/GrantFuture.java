@@ -22,8 +22,7 @@ import org.jspecify.annotations.Nullable;
  * <p>A lock stays renewed once it was read, and while a stage of this future waits, runs or has succeeded, even if a
  * later stage has timed out. So set a time limit on this future, and not on a chain of stages. If the stage fails or its
  * executor rejects it, and after {@code allOf}, {@code anyOf} or a stage of another future, the lease is left to expire
- * if the ticket is garbage-collected before its first use. Poll with {@link #isDone}, because {@code state()} does not
- * ask for the result.
+ * if the ticket is garbage-collected before its first use.
  *
  * <p>Call {@link LockHandle#enter} before the work, and close the ticket on every path. {@link TicketBroker#holdAsync}
  * does both.
@@ -80,6 +79,12 @@ public class GrantFuture<T> extends CompletableFuture<T> {
     }
 
     @Override
+    public State state() {
+        publish();
+        return super.state();
+    }
+
+    @Override
     public T get() throws InterruptedException, ExecutionException {
         startRead();
         try {
@@ -114,7 +119,7 @@ public class GrantFuture<T> extends CompletableFuture<T> {
         return isDone() ? join() : valueIfAbsent;
     }
 
-    /** Overrides the method of Java 19 and later. */
+    @Override
     public T resultNow() {
         if (!isDone() || isCompletedExceptionally()) {
             throw new IllegalStateException("the future has no result");

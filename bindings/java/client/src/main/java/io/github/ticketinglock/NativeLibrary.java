@@ -29,6 +29,7 @@ final class NativeLibrary {
         }
     }
 
+    @SuppressWarnings("restricted")
     private static synchronized void load() {
         if (isLoaded) {
             return;
@@ -44,17 +45,26 @@ final class NativeLibrary {
             if (!version.equals(VERSION)) {
                 throw new UnsatisfiedLinkError("it has version " + version + ", but the jar has " + VERSION);
             }
+        } catch (IllegalCallerException denied) {
+            Module module = NativeLibrary.class.getModule();
+            String name = module.isNamed() ? module.getName() : "ALL-UNNAMED";
+            throw failure(denied, "Start the JVM with --enable-native-access=" + name);
         } catch (IOException | InvalidPathException | UnsatisfiedLinkError cause) {
-            String message = "cannot load the Ticketing native library (" + cause + "). Set -D" + LIBRARY_PROPERTY
+            String advice = "Set -D" + LIBRARY_PROPERTY
                     + " to a library that was built for this version, platform and C library";
             if (library == null && !(cause instanceof FileNotFoundException)) {
                 // On Windows, the JVM converts the path of a library to the system's code page.
                 String condition = File.separatorChar == '/' ? "is not mounted noexec" : "has an ASCII name";
-                message += ", or set -D" + DIRECTORY_PROPERTY + " to a writable directory that " + condition;
+                advice += ", or set -D" + DIRECTORY_PROPERTY + " to a writable directory that " + condition;
             }
-            throw (UnsatisfiedLinkError) new UnsatisfiedLinkError(message).initCause(cause);
+            throw failure(cause, advice);
         }
         isLoaded = true;
+    }
+
+    private static UnsatisfiedLinkError failure(Throwable cause, String advice) {
+        String message = "cannot load the Ticketing native library (" + cause + "). " + advice;
+        return (UnsatisfiedLinkError) new UnsatisfiedLinkError(message).initCause(cause);
     }
 
     /** Inspects this process, because a system can have both C libraries. */
@@ -89,6 +99,7 @@ final class NativeLibrary {
         }
     }
 
+    @SuppressWarnings("restricted")
     private static void loadCopy(String resource, String file, Path directory) throws IOException {
         try (InputStream in = NativeLibrary.class.getResourceAsStream(resource)) {
             if (in == null) {

@@ -1,5 +1,6 @@
 package io.github.ticketinglock;
 
+import static io.github.ticketinglock.Support.DENY_NATIVE_ACCESS;
 import static io.github.ticketinglock.Support.inRepository;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
@@ -12,13 +13,18 @@ import java.io.File;
 import java.io.IOException;
 import java.net.URL;
 import java.net.URLClassLoader;
+import java.nio.charset.StandardCharsets;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
+import java.util.jar.JarEntry;
+import java.util.jar.JarFile;
+import java.util.jar.JarOutputStream;
 import java.util.regex.MatchResult;
+import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 import javax.tools.ToolProvider;
 import org.junit.jupiter.api.Test;
@@ -69,7 +75,6 @@ class DocsTest {
             arguments.add(Files.writeString(file, source).toString());
             names.add(name);
         }
-        arguments.addAll(List.of("-encoding", "UTF-8"));
         assertEquals(0, ToolProvider.getSystemJavaCompiler().run(null, null, null, arguments.toArray(String[]::new)));
 
         try (URLClassLoader loader =
@@ -81,13 +86,38 @@ class DocsTest {
                     // The quick start reads the environment.
                     String classPath = directory + File.pathSeparator + System.getProperty("java.class.path");
                     Map<String, String> variables = Map.of("TICKETING_SERVERS", server.address());
-                    Support.runJava(Support.JAVA_HOME, List.of("-cp", classPath), variables, name);
+                    Support.runJava(List.of("-cp", classPath), variables, name);
                 } else {
                     Object args = new String[] {server.address()};
                     loader.loadClass(name).getMethod("main", String[].class).invoke(null, args);
                 }
             }
         }
+    }
+
+    @Test
+    void theInstallationStepEnablesNativeAccess(@TempDir Path directory) throws Exception {
+        String step = find("docs/sdks/java.md", "## Install", "## ").getFirst();
+        Matcher settings = Pattern.compile("(?s)`(--enable-native-access=.*?)`.*`(Enable-Native-Access: .*?)`")
+                .matcher(step);
+        assertTrue(settings.find(), step);
+        Class<?> main = NativeLibraryTest.Load.class;
+        assertEquals("loaded\nloaded\n", Support.runJava(List.of(DENY_NATIVE_ACCESS, settings.group(1)), main));
+
+        String manifest = "Manifest-Version: 1.0\nMain-Class: %s\nClass-Path: %s %s\n%s\n"
+                .formatted(main.getName(), location(main), location(TicketBroker.class), settings.group(2));
+        Path jar = directory.resolve("application.jar");
+        try (JarOutputStream out = new JarOutputStream(Files.newOutputStream(jar))) {
+            out.putNextEntry(new JarEntry(JarFile.MANIFEST_NAME));
+            // A line of a manifest has a limited length, and a leading space continues it.
+            out.write(manifest.replaceAll("(.{60})(?=.)", "$1\n ").getBytes(StandardCharsets.UTF_8));
+        }
+        assertEquals(
+                "loaded\nloaded\n", Support.runJava(List.of(DENY_NATIVE_ACCESS, "-jar"), Map.of(), jar.toString()));
+    }
+
+    private static URL location(Class<?> type) {
+        return type.getProtectionDomain().getCodeSource().getLocation();
     }
 
     @Test

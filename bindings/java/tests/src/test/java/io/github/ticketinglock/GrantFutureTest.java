@@ -52,7 +52,7 @@ class GrantFutureTest {
                 "minimalCompletionStage",
                 // These do not return the result.
                 "cancel|complete(Async|Exceptionally)?|defaultExecutor|exceptionNow|getNumberOfDependents|isCancelled",
-                "isCompletedExceptionally|obtrudeException|obtrudeValue|state|toString");
+                "isCompletedExceptionally|obtrudeException|obtrudeValue|toString");
         List<Method> unknown = Arrays.stream(GrantFuture.class.getMethods())
                 .filter(it -> it.getDeclaringClass().getPackage() == CompletableFuture.class.getPackage())
                 .filter(it -> !it.isBridge() && !Modifier.isStatic(it.getModifiers()))
@@ -181,6 +181,30 @@ class GrantFutureTest {
         until("the blocked reader", () -> reader.thread.getState() == Thread.State.WAITING);
         blocker.release();
         reader.get().release();
+    }
+
+    @Test
+    void pollingTheStateOrTheResultReceivesTheLock(TicketBroker broker) throws Exception {
+        AcquireFuture polled = broker.acquireAsync("polled", KEPT);
+        until("the grant", () -> polled.state() != Future.State.RUNNING);
+        assertEquals(Future.State.SUCCESS, polled.state());
+        AcquireFuture read = broker.acquireAsync("read", KEPT);
+        read.whenDone().get();
+        Ticket ticket = read.resultNow();
+        outlastTheLease(broker);
+        polled.resultNow().close();
+        ticket.close();
+    }
+
+    @Test
+    void askingForTheErrorDoesNotReceiveTheLock(TicketBroker broker) throws Exception {
+        AcquireFuture future = broker.acquireAsync("k", KEPT);
+        future.whenDone().get();
+        assertThrows(IllegalStateException.class, future::exceptionNow);
+        until("the release", () -> isFree(broker, "k"));
+        assertEquals(Future.State.FAILED, future.state());
+        assertEquals(Kind.INSUFFICIENT_LEASE, ((TicketException) future.exceptionNow()).kind());
+        assertThrows(IllegalStateException.class, future::resultNow);
     }
 
     @Test

@@ -198,7 +198,7 @@ class HoldTest {
     void aSettingTakesPrecedenceOverItsVariable(TestServer server) throws Exception {
         Map<String, String> variables =
                 Map.of("TICKETING_SERVERS", server.address(), "TICKETING_EXPECT_DOMAIN", "1".repeat(32));
-        Support.runJava(Support.JAVA_HOME, List.of(), variables, FromEnv.class.getName());
+        Support.runJava(List.of(), variables, FromEnv.class.getName());
     }
 
     @Test
@@ -208,11 +208,11 @@ class HoldTest {
         try (TestServer server = TestServer.start("--client-secret-file", file)) {
             for (String name : List.of("TICKETING_CLIENT_SECRET", "TICKETING_CLIENT_SECRET_FILE")) {
                 Map<String, String> variables = Map.of("TICKETING_SERVERS", server.address(), name, file + ".wrong");
-                Support.runJava(Support.JAVA_HOME, List.of(), variables, Secrets.class.getName(), secret, file);
+                Support.runJava(List.of(), variables, Secrets.class.getName(), secret, file);
             }
             Map<String, String> variables =
                     Map.of("TICKETING_SERVERS", server.address(), "TICKETING_TLS_CA", file + ".wrong");
-            Support.runJava(Support.JAVA_HOME, List.of(), variables, CaPem.class.getName());
+            Support.runJava(List.of(), variables, CaPem.class.getName());
         }
     }
 

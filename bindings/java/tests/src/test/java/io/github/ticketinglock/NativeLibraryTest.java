@@ -1,5 +1,6 @@
 package io.github.ticketinglock;
 
+import static io.github.ticketinglock.Support.DENY_NATIVE_ACCESS;
 import static io.github.ticketinglock.Support.JAVA_HOME;
 import static io.github.ticketinglock.Support.runJava;
 import static io.github.ticketinglock.Support.until;
@@ -60,6 +61,11 @@ class NativeLibraryTest {
         assertLoadFails("-Dticketing.native.library=" + unrelated, "Native.invoke");
     }
 
+    @Test
+    void deniedNativeAccessNamesTheOption() throws Exception {
+        assertLoadFails(DENY_NATIVE_ACCESS, "--enable-native-access=ALL-UNNAMED");
+    }
+
     /** An application server loads the jar once per deployment. */
     @Test
     void secondClassLoaderWorksAndIsCollected() throws Exception {
@@ -87,7 +93,7 @@ class NativeLibraryTest {
     }
 
     private static String load(String option) throws Exception {
-        return runJava(JAVA_HOME, List.of(option, "--enable-native-access=ALL-UNNAMED"), Load.class);
+        return runJava(List.of(option), Load.class);
     }
 
     private static void assertLoadFails(String option, String... expected) throws Exception {

@@ -1,6 +1,5 @@
 package io.github.ticketinglock;
 
-import static io.github.ticketinglock.Support.JAVA_HOME;
 import static io.github.ticketinglock.Support.LONG;
 import static io.github.ticketinglock.Support.TIMEOUT;
 import static io.github.ticketinglock.Support.failure;
@@ -10,26 +9,19 @@ import static io.github.ticketinglock.Support.untilWaiters;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
-import static org.junit.jupiter.api.Assumptions.assumeTrue;
 
 import io.github.ticketinglock.Support.Background;
 import io.github.ticketinglock.TicketException.LossReason;
 import io.github.ticketinglock.junit.TestServer;
 import io.github.ticketinglock.junit.TicketingExtension;
-import java.io.IOException;
-import java.nio.file.Files;
-import java.nio.file.Path;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
-import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 import java.util.concurrent.Future;
 import java.util.concurrent.FutureTask;
-import java.util.regex.Pattern;
-import java.util.stream.Stream;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.ExtendWith;
 import org.junit.jupiter.params.ParameterizedTest;
@@ -60,8 +52,7 @@ class ProcessTest {
     @ParameterizedTest
     @ValueSource(strings = {"return", "exit"})
     void exitsCleanlyWithWaitersPending(String how, TestServer server) throws Exception {
-        List<String> options = List.of("--enable-native-access=ALL-UNNAMED");
-        assertEquals("", runJava(JAVA_HOME, options, Exit.class, server.address(), how));
+        assertEquals("", runJava(List.of(), Exit.class, server.address(), how));
     }
 
     /** The readers wait in native code, where they delay the exit of the JVM. */
@@ -96,7 +87,7 @@ class ProcessTest {
 
     @Test
     void closingTheLastClientEndsTheReaders(TestServer server) throws Exception {
-        runJava(JAVA_HOME, List.of(), ReadersAfterClose.class, server.address());
+        runJava(List.of(), ReadersAfterClose.class, server.address());
     }
 
     /** Each task calls {@code System.exit}, while a shutdown hook waits for its elector in another way. */
@@ -132,7 +123,7 @@ class ProcessTest {
 
     @Test
     void aShutdownHookDoesNotWaitForeverForAnElector(TestServer server) throws Exception {
-        String output = runJava(JAVA_HOME, List.of(), ExitInTasks.class, server.address());
+        String output = runJava(List.of(), ExitInTasks.class, server.address());
         assertEquals(4, output.lines().filter("lost LEASE_EXPIRING"::equals).count(), output);
     }
 
@@ -169,8 +160,7 @@ class ProcessTest {
     /** With one carrier thread, a waiter that pinned it would keep the others from queueing. */
     static final class VirtualThreads {
         public static void main(String[] args) throws Exception {
-            ExecutorService threads = (ExecutorService)
-                    Executors.class.getMethod("newVirtualThreadPerTaskExecutor").invoke(null);
+            ExecutorService threads = Executors.newVirtualThreadPerTaskExecutor();
             try (TicketBroker broker = TicketBroker.connect(args[0])) {
                 Ticket held = broker.acquire("k", LONG);
                 FencedLock lock = broker.getLock("k");
@@ -194,28 +184,8 @@ class ProcessTest {
 
     @Test
     void waitingDoesNotPinVirtualThreads(TestServer server) throws Exception {
-        Optional<Path> jdk;
-        try (Stream<Path> installed = Files.list(JAVA_HOME.getParent())) {
-            jdk = Stream.concat(Stream.of(JAVA_HOME), installed.sorted())
-                    .filter(ProcessTest::hasVirtualThreads)
-                    .findFirst();
-        }
-        assumeTrue(jdk.isPresent(), "requires JDK 21 or newer in " + JAVA_HOME.getParent());
-        List<String> options = List.of(
-                "-Djdk.virtualThreadScheduler.parallelism=1",
-                "-Djdk.virtualThreadScheduler.maxPoolSize=1",
-                "--enable-native-access=ALL-UNNAMED");
-        assertEquals("", runJava(jdk.get(), options, VirtualThreads.class, server.address()));
-    }
-
-    private static boolean hasVirtualThreads(Path jdk) {
-        try {
-            return Pattern.compile("JAVA_VERSION=\"(\\d+)")
-                    .matcher(Files.readString(jdk.resolve("release")))
-                    .results()
-                    .anyMatch(version -> Integer.parseInt(version.group(1)) >= 21);
-        } catch (IOException notAJdk) {
-            return false;
-        }
+        List<String> options =
+                List.of("-Djdk.virtualThreadScheduler.parallelism=1", "-Djdk.virtualThreadScheduler.maxPoolSize=1");
+        assertEquals("", runJava(options, VirtualThreads.class, server.address()));
     }
 }

@@ -1,6 +1,5 @@
 package io.github.ticketinglock;
 
-import static io.github.ticketinglock.Support.JAVA_HOME;
 import static io.github.ticketinglock.Support.LONG;
 import static io.github.ticketinglock.Support.assertFails;
 import static io.github.ticketinglock.Support.runJava;
@@ -87,7 +86,7 @@ class ShortageTest {
 
     @Test
     void anOpenClientNeedsNoNewThreadAndOtherCallsCanBeRepeated(TestServer server) throws Exception {
-        runJava(JAVA_HOME, List.of("-Xss1g"), NoThreads.class, server.address());
+        runJava(List.of("-Xss1g"), NoThreads.class, server.address());
     }
 
     /** The JDK's logger loads the time zones for its first message, and a failure to load them is permanent. */
@@ -111,7 +110,7 @@ class ShortageTest {
 
     @Test
     void aWarningWithoutDescriptorsIsLoggedAndDoesNotBreakTheHost(TestServer server) throws Exception {
-        String output = runJava(JAVA_HOME, List.of(), NoDescriptors.class, server.address());
+        String output = runJava(List.of(), NoDescriptors.class, server.address());
         assertTrue(output.contains("the first warning"), output);
     }
 

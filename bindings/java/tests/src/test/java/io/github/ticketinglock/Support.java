@@ -31,6 +31,9 @@ final class Support {
 
     static final Path JAVA_HOME = Path.of(System.getProperty("java.home"));
 
+    /** With this option, {@link #runJava} does not enable native access. */
+    static final String DENY_NATIVE_ACCESS = "--illegal-native-access=deny";
+
     private Support() {}
 
     /** Returns a path in the clone. */
@@ -79,18 +82,20 @@ final class Support {
     }
 
     /** Runs a main class in a child JVM, expects a successful exit, and returns its output. */
-    static String runJava(Path javaHome, List<String> options, Class<?> main, String... args) throws Exception {
-        return runJava(javaHome, options, Map.of(), main.getName(), args);
+    static String runJava(List<String> options, Class<?> main, String... args) throws Exception {
+        return runJava(options, Map.of(), main.getName(), args);
     }
 
     /** Like the other form, with further environment variables. */
-    static String runJava(
-            Path javaHome, List<String> options, Map<String, String> variables, String main, String... args)
+    static String runJava(List<String> options, Map<String, String> variables, String main, String... args)
             throws Exception {
         List<String> command =
-                new ArrayList<>(List.of(javaHome.resolve("bin/java").toString(), "-Xcheck:jni"));
+                new ArrayList<>(List.of(JAVA_HOME.resolve("bin/java").toString(), "-Xcheck:jni"));
         command.addAll(List.of("-XX:ActiveProcessorCount=8", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"));
         command.addAll(List.of("-cp", System.getProperty("java.class.path")));
+        if (!options.contains(DENY_NATIVE_ACCESS)) {
+            command.add("--enable-native-access=ALL-UNNAMED");
+        }
         command.addAll(options);
         command.add(main);
         command.addAll(List.of(args));

@@ -238,7 +238,7 @@ class LocksTest {
     fun `every block fails after a loss that only its release reveals`(broker: TicketBroker) = runBlocking {
         val block: suspend CoroutineScope.(Ticket) -> Unit = { broker.release("a", it.token()) }
         val forms =
-            listOf<suspend () -> Unit?>(
+            listOf<suspend () -> Unit>(
                 { broker.withLock("a", LONG, block) },
                 { broker.tryWithLock("a", LONG, block) },
                 { broker.acquireAsync("a", LONG).withLock(block) },

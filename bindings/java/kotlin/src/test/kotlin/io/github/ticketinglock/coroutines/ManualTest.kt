@@ -76,7 +76,15 @@ object ShutdownExample {
 private fun startJvm(main: Class<*>, server: TestServer): Process {
     val java = File(System.getProperty("java.home"), "bin/java").path
     val classPath = System.getProperty("java.class.path")
-    val child = ProcessBuilder(java, "-XX:TieredStopAtLevel=1", "-cp", classPath, main.name)
+    val child =
+        ProcessBuilder(
+            java,
+            "--enable-native-access=ALL-UNNAMED",
+            "-XX:TieredStopAtLevel=1",
+            "-cp",
+            classPath,
+            main.name,
+        )
     child.environment()["TICKETING_SERVERS"] = server.address()
     return child.redirectErrorStream(true).start()
 }

@@ -20,44 +20,16 @@ import org.springframework.context.annotation.Configuration;
  * <p>It is opt-in, because a probe of the overall health would fail on every instance during a lock outage.
  */
 @Configuration(proxyBeanMethods = false)
+@ConditionalOnClass(HealthIndicator.class)
 @ConditionalOnProperty(name = "management.health.ticketing.enabled", havingValue = "true")
 class HealthConfiguration {
-    @Configuration(proxyBeanMethods = false)
-    @ConditionalOnClass(HealthIndicator.class)
-    static class SpringBoot4 {
-        @Bean
-        @ConditionalOnMissingBean(name = "ticketingHealthIndicator")
-        HealthIndicator ticketingHealthIndicator(ObjectProvider<TicketBroker> clients) {
-            Probe probe = new Probe(clients);
-            return () -> {
-                Report report = probe.check();
-                return Health.status(report.status())
-                        .withDetails(report.details())
-                        .build();
-            };
-        }
+    @Bean
+    @ConditionalOnMissingBean(name = "ticketingHealthIndicator")
+    HealthIndicator ticketingHealthIndicator(ObjectProvider<TicketBroker> clients) {
+        return new Probe(clients);
     }
 
-    @Configuration(proxyBeanMethods = false)
-    @ConditionalOnClass(org.springframework.boot.actuate.health.HealthIndicator.class)
-    static class SpringBoot3 {
-        @Bean
-        @ConditionalOnMissingBean(name = "ticketingHealthIndicator")
-        org.springframework.boot.actuate.health.HealthIndicator ticketingHealthIndicator(
-                ObjectProvider<TicketBroker> clients) {
-            Probe probe = new Probe(clients);
-            return () -> {
-                Report report = probe.check();
-                return org.springframework.boot.actuate.health.Health.status(report.status())
-                        .withDetails(report.details())
-                        .build();
-            };
-        }
-    }
-
-    record Report(String status, Map<String, Object> details) {}
-
-    static final class Probe {
+    static final class Probe implements HealthIndicator {
         /** Covers a reconnect or a leader change, which requests also wait for. */
         private static final Duration RECONNECT_TIMEOUT = Duration.ofSeconds(5);
 
@@ -70,20 +42,24 @@ class HealthConfiguration {
             this.clients = clients;
         }
 
-        Report check() {
+        @Override
+        public Health health() {
             try {
                 for (TicketBroker client : clients) {
                     client.waitReady(isDown ? Duration.ZERO : RECONNECT_TIMEOUT);
                 }
                 isDown = false;
-                return new Report("UP", Map.of("servers", servers()));
+                return Health.up().withDetail("servers", servers()).build();
             } catch (TicketException error) {
                 isDown = true;
                 Map<String, String> servers = error.kind() == TicketException.Kind.CLOSED ? Map.of() : servers();
-                return new Report("DOWN", Map.of("servers", servers, "error", error.getMessage()));
+                return Health.down()
+                        .withDetail("servers", servers)
+                        .withDetail("error", error.getMessage())
+                        .build();
             } catch (InterruptedException interrupted) {
                 Thread.currentThread().interrupt();
-                return new Report("UNKNOWN", Map.of());
+                return Health.unknown().build();
             }
         }
 

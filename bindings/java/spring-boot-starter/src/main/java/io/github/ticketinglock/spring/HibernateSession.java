@@ -5,7 +5,7 @@ import org.hibernate.event.spi.EventSource;
 import org.hibernate.resource.jdbc.spi.LogicalConnectionImplementor;
 import org.jspecify.annotations.Nullable;
 
-/** A persistence context of Hibernate 6.6 or 7. */
+/** A persistence context of Hibernate. */
 record HibernateSession(EventSource session) implements OpenSession {
     /** Returns null for another JPA provider. */
     static @Nullable OpenSession of(EntityManager entities) {

@@ -22,7 +22,7 @@ import java.lang.annotation.Target;
  * <h2>JPA entities</h2>
  *
  * <p>With open-in-view, or in the caller's transaction, JPA returns entities that it read before the grant. With
- * Hibernate 6.6 or 7, {@code @Locked} refreshes them after the grant, with one query per entity and loaded collection.
+ * Hibernate, {@code @Locked} refreshes them after the grant, with one query per entity and loaded collection.
  * It detaches deleted entities, and preserves unflushed changes. A refresh replaces collections and embedded objects,
  * and updates the {@code @Version}, so get those from the entity again, and check preconditions after the fencing
  * guard.

@@ -40,12 +40,11 @@ import org.springframework.beans.factory.DisposableBean;
 import org.springframework.boot.autoconfigure.AutoConfigurations;
 import org.springframework.boot.autoconfigure.context.LifecycleAutoConfiguration;
 import org.springframework.boot.autoconfigure.ssl.SslAutoConfiguration;
+import org.springframework.boot.health.contributor.HealthIndicator;
 import org.springframework.boot.test.context.FilteredClassLoader;
 import org.springframework.boot.test.context.runner.ApplicationContextRunner;
 import org.springframework.core.env.SystemEnvironmentPropertySource;
 import org.springframework.core.task.SimpleAsyncTaskExecutor;
-import org.springframework.expression.Expression;
-import org.springframework.expression.spel.standard.SpelExpressionParser;
 import org.springframework.integration.support.locks.DefaultLockRegistry;
 import org.springframework.integration.support.locks.LockRegistry;
 import org.springframework.scheduling.concurrent.ExecutorConfigurationSupport;
@@ -272,7 +271,7 @@ class AutoConfigurationTest {
             pool.setWaitForTasksToCompleteOnShutdown(true);
             pool.setAwaitTerminationSeconds(250);
         } else {
-            // Spring Boot does this for virtual threads, which Java 17 lacks. Quartz also waits in its destroy method.
+            // Spring Boot does this for virtual threads. Quartz also waits in its destroy method.
             ((SimpleAsyncTaskExecutor) executor).setTaskTerminationTimeout(250_000);
             runner = runner.withPropertyValues(kind);
         }
@@ -357,10 +356,9 @@ class AutoConfigurationTest {
 
     @Test
     void healthFollowsTheConnection(TestServer server) {
-        // By reflection, because the types differ between Spring Boot 3 and 4.
-        Expression health = new SpelExpressionParser().parseExpression("health().toString()");
         runner(server, "management.health.ticketing.enabled=true").run(context -> {
-            Callable<String> report = () -> health.getValue(context.getBean("ticketingHealthIndicator"), String.class);
+            HealthIndicator indicator = context.getBean("ticketingHealthIndicator", HealthIndicator.class);
+            Callable<String> report = () -> indicator.health().toString();
             await().forever().until(report, it -> it.startsWith("UP") && it.contains(server.address() + "=connected"));
             long lostAt = System.nanoTime();
             server.close();

@@ -11,7 +11,9 @@ import java.io.IOException;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.time.Duration;
+import java.util.ArrayList;
 import java.util.List;
+import java.util.regex.Pattern;
 import java.util.spi.ToolProvider;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
@@ -49,6 +51,7 @@ class PackagedApplicationTest {
                                     "selling with token",
                                     "depositing with token",
                                     "flushing the outbox"));
+            assertThat(log).content().doesNotContain("--enable-native-access");
             application.destroy();
             application.waitFor();
             assertThat(other.getLock("report").tryLock())
@@ -71,9 +74,16 @@ class PackagedApplicationTest {
                         .containsIgnoringWhitespaces(example.split("```")[0]));
     }
 
-    /** Packages the application as Spring Boot's Maven plugin does. */
+    /** Packages the application as Spring Boot's Maven plugin does, with the manifest entry of the Spring shop. */
     private File executableJar() throws IOException {
-        File application = jar(TEST_CLASSES, "example");
+        String pom = Files.readString(Path.of(System.getProperty("ticketing.root"), "examples/shop/spring/pom.xml"));
+        List<String> entries = Pattern.compile("<manifestEntries>\\s*<(.+?)>(.+?)<")
+                .matcher(pom)
+                .results()
+                .map(it -> it.group(1) + ": " + it.group(2))
+                .toList();
+        Path manifest = Files.write(directory.resolve("manifest"), entries);
+        File application = jar(TEST_CLASSES, "example", "--manifest", manifest.toString());
         Repackager repackager = new Repackager(application);
         repackager.setMainClass("example.Application");
         repackager.repackage(libraries -> {
@@ -88,10 +98,13 @@ class PackagedApplicationTest {
         return application;
     }
 
-    private File jar(Path classes, String content) throws IOException {
+    private File jar(Path classes, String content, String... options) throws IOException {
         Path jar = Files.createTempFile(directory, "classes", ".jar");
-        String[] arguments = {"--create", "--no-compress", "--file", jar.toString(), "-C", classes.toString(), content};
-        assertThat(ToolProvider.findFirst("jar").orElseThrow().run(System.out, System.err, arguments))
+        List<String> arguments = new ArrayList<>(List.of(options));
+        arguments.addAll(
+                List.of("--create", "--no-compress", "--file", jar.toString(), "-C", classes.toString(), content));
+        ToolProvider tool = ToolProvider.findFirst("jar").orElseThrow();
+        assertThat(tool.run(System.out, System.err, arguments.toArray(String[]::new)))
                 .isZero();
         return jar.toFile();
     }

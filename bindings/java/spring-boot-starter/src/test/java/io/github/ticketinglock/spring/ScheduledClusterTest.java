@@ -29,9 +29,8 @@ class ScheduledClusterTest {
     private static final int FIRINGS = 30;
 
     /** The replicas have none of the starter's optional dependencies. */
-    private static final Pattern OPTIONAL =
-            Pattern.compile("spring-(tx|jdbc|orm|web|integration|boot-health|boot-actuator)"
-                    + "|shedlock|micrometer-(core|tracing)|hibernate|persistence");
+    private static final Pattern OPTIONAL = Pattern.compile("spring-(tx|jdbc|orm|web|integration|boot-health)"
+            + "|shedlock|micrometer-(core|tracing)|hibernate|persistence");
 
     private final Map<Long, ProcessHandle> replicas = new HashMap<>();
     private final List<Process> processes = new ArrayList<>();
@@ -125,8 +124,13 @@ class ScheduledClusterTest {
         String classPath = Stream.of(System.getProperty("java.class.path").split(File.pathSeparator))
                 .filter(OPTIONAL.asPredicate().negate())
                 .collect(Collectors.joining(File.pathSeparator));
-        ProcessBuilder builder =
-                new ProcessBuilder(java, "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", classPath);
+        ProcessBuilder builder = new ProcessBuilder(
+                java,
+                "--enable-native-access=ALL-UNNAMED",
+                "-XX:TieredStopAtLevel=1",
+                "-XX:+UseSerialGC",
+                "-cp",
+                classPath);
         builder.command().addAll(List.of(ScheduledReplica.class.getName(), "--ticketing.servers=" + servers));
         Process process = start(builder.redirectOutput(ProcessBuilder.Redirect.DISCARD));
         replicas.put(process.pid(), process.toHandle());
@@ -159,10 +163,8 @@ class ScheduledClusterTest {
         Files.createFile(directory.resolve("slow"));
         awaitFirings("fire", 1);
         List<Event> work = await().forever()
-                .until(
-                        () -> events("start|end"),
-                        it -> it.get(it.size() - 1).name.equals("start"));
-        return work.get(work.size() - 1).pid;
+                .until(() -> events("start|end"), it -> it.getLast().name.equals("start"));
+        return work.getLast().pid;
     }
 
     private void awaitFirings(String name, int more) throws IOException {
