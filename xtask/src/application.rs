@@ -170,7 +170,9 @@ impl Service {
     fn argument(self, hold: bool) -> String {
         // The JVM restarts too often to benefit from the optimizing compiler.
         let jvm = |classpath: &str, class: &str| {
-            format!(r#"java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -cp "{classpath}" {class}"#)
+            format!(
+                r#"java --enable-native-access=ALL-UNNAMED -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -cp "{classpath}" {class}"#
+            )
         };
         let (name, command): (_, &str) = match self {
             Self::Rust => ("rust", r#""$TARGET/debug/rust-service""#),

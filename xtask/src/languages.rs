@@ -42,7 +42,13 @@ fn clients(python: &Path, release: &Path) -> Result<String> {
     };
     let positional = "{workload} {tasks} {cycles} {server}";
     let node = [Path::new("node"), &node(release)?];
-    let java = [Path::new("java"), Path::new("-cp"), &java(release)?, Path::new("Cycles")];
+    let java = [
+        Path::new("java"),
+        Path::new("--enable-native-access=ALL-UNNAMED"),
+        Path::new("-cp"),
+        &java(release)?,
+        Path::new("Cycles"),
+    ];
     let clients = [
         ("Python, asyncio", python("asyncio")?),
         ("Python, uvloop", python("uvloop")?),

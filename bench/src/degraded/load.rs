@@ -40,7 +40,7 @@ pub(super) fn run(servers: &[String], cycles: &Arc<Cycles>, stop: oneshot::Recei
 
 async fn repeat(broker: TicketBroker, task: u32, cycles: Arc<Cycles>) {
     // A failed cycle can leave its key held, so the task continues with another.
-    for attempt in 0_u64.. {
+    for attempt in 0..u64::MAX {
         let key = format!("{:x<KEY_BYTES$}", format!("{task}:{attempt}:"));
         while let Ok(ticket) = broker.acquire(&key, TIMEOUT, TIMEOUT).await
             && ticket.release().await.is_ok()

@@ -243,7 +243,7 @@ async fn a_disconnect_between_keys_releases_every_lock() {
         let error = soon("an outcome", acquire).await.unwrap().unwrap_err();
         assert_eq!((error.kind(), error.key()), (ErrorKind::Indeterminate, Some("b")));
         // The cleanup must finish even if the caller drops the client.
-        let broker = Some(broker).filter(|_| !is_dropped);
+        let broker = (!is_dropped).then_some(broker);
         let mut peer = server.accept_leading().await;
         let mut requests = Vec::new();
         while requests.len() < if is_held { 3 } else { 2 } {

@@ -33,7 +33,6 @@ const INVALID_SETTING: u8 = 2;
 
 /// Runs the server or the subcommand that the command line selects.
 /// `version` is the text that `--version` prints after the program's name.
-#[must_use]
 pub fn main(version: &'static str) -> ExitCode {
     // First, because it may restart the program, and a config file can be a pipe.
     let allocator = process::tune_allocator();

@@ -126,7 +126,7 @@ class Check:
     def junit(self, classes: str) -> None:
         # By default, the JVM does not escape the quotes in the name of a case.
         properties = [f"-Dticketing.root={ROOT}", "-Djdk.lang.Process.allowAmbiguousCommands=false"]
-        java = [find("java"), "-cp", "jvm/*", *properties, "org.junit.platform.console.ConsoleLauncher"]
+        java = [find("java"), "--enable-native-access=ALL-UNNAMED", "-cp", "jvm/*", *properties, "org.junit.platform.console.ConsoleLauncher"]
         selection = ["--scan-classpath", "jvm/tests.jar", "--include-classname", classes, "--fail-if-no-tests"]
         output = ["--disable-banner", "--disable-ansi-colors", "--details=summary"]
         run(*java, "execute", *selection, *output, cwd=self.bin, TICKETING_SERVER_BIN=self.server)

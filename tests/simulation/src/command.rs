@@ -1,7 +1,5 @@
 //! The command line.
 
-#![expect(clippy::print_stdout, reason = "the output of the command")]
-
 use std::process::{self, ExitCode};
 
 use clap::{Parser, ValueEnum as _};
@@ -39,7 +37,6 @@ struct Options {
 }
 
 /// Runs the command. It fails if a run violates a rule.
-#[must_use]
 pub fn main() -> ExitCode {
     let Options { runs, first, seed, lines, json, light_scripts, setup } = Options::parse();
     if let Some(seed) = seed {

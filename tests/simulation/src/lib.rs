@@ -1,6 +1,5 @@
 #![doc = include_str!("../README.md")]
 #![cfg(all(target_os = "linux", target_env = "gnu"))]
-#![expect(clippy::expect_used, reason = "a panic fails the run with its seed")]
 
 mod address;
 mod availability;

@@ -52,6 +52,11 @@ pub(super) fn check(consumer: &Consumer, repository: &Path) -> Result<()> {
 
     let classpath = fs::read_to_string(consumer.directory.join("classpath"))? + ":target/classes";
     ["Main.java", "MainKt", "Spring.java"].into_iter().try_for_each(|main| {
-        consumer.acquires(consumer.command("java").arg(main).env("CLASSPATH", &classpath))
+        consumer.acquires(
+            consumer
+                .command("java")
+                .args(["--enable-native-access=ALL-UNNAMED", main])
+                .env("CLASSPATH", &classpath),
+        )
     })
 }

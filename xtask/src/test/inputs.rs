@@ -59,7 +59,7 @@ const INPUTS: &[(&str, &[Patterns])] = &[
     ("node-frameworks", &[NODE, &["tests/sdk/frameworks", "docs/sdks"]]),
     ("jobs", &[PYTHON, NODE, &["tests/sdk/frameworks", "tests/sdk/jobs", "docs/sdks"]]),
     ("go-integrations", &[GO, PROGRAMS, &["docs/sdks"]]),
-    ("spring", &[JAVA, &["docs/sdks/java-integrations.md"]]),
+    ("spring", &[JAVA, &["docs/sdks/java-integrations.md", "examples/shop/spring/pom.xml"]]),
     ("release", &[PACKAGED, CONFORMANCE, MANUAL, &["tests/release/packages", "tests/sdk/application", "tests/sdk/lifecycle"]]),
     ("packages", &[PACKAGED, MANUAL, &["CHANGELOG.md", "UPGRADING.md", "tests/release/manual", "tests/release/packages"]]),
     ("upgrade", &[&["tests/server/chaos", "deploy/monitoring"]]),

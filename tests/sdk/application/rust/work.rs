@@ -34,7 +34,6 @@ pub(crate) fn report(error: &TicketError) {
     with_store(|store, name| store.call(&format!("error {name} {} {error}", error.kind())));
 }
 
-#[expect(clippy::print_stderr, reason = "the test collects the service's output")]
 fn with_store(session: impl FnOnce(&mut Store, &str) -> Result<String>) {
     let connect = || session(&mut Store::connect()?, &env::var("SERVICE_NAME")?);
     if let Err(error) = connect() {

@@ -85,7 +85,7 @@ impl Worker {
 
     /// Watches a key of its own for as long as it can. Every failover and every minute brings a new poll.
     pub(in crate::client) async fn run_watcher(self) {
-        for attempt in 0_u32.. {
+        for attempt in 0..u32::MAX {
             let key = self.key(&format!("watch-{}-{}-{attempt}", self.who.0, self.who.1));
             let mut watch = self.broker.watch(&key);
             let error = loop {
