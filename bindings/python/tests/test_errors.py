@@ -5,6 +5,7 @@ import pickle
 
 import pytest
 import ticketing
+from support import Server, python, stdout_of
 from ticketing import _ticketing
 
 NAMES = [name for name in ticketing.__all__ if hasattr(getattr(ticketing, name), "kind")]
@@ -50,3 +51,15 @@ def test_ticket_and_broker_cannot_be_pickled(broker: ticketing.TicketBroker, key
         for obj in (ticket, broker):
             with pytest.raises(TypeError, match="cannot be pickled"):
                 pickle.dumps(obj)
+
+
+def test_errors_have_their_class_if_all_imports_are_lazy(server: Server) -> None:
+    script = """
+        import sys, ticketing
+        with ticketing.connect(sys.argv[1]) as broker, broker.hold("k"):
+            try:
+                broker.try_acquire_sync("k")
+            except Exception as error:
+                print(type(error))
+    """
+    assert stdout_of(python(script, server.address, PYTHON_LAZY_IMPORTS="all")) == "<class 'ticketing.TicketTimeout'>\n"

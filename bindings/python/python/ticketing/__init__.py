@@ -21,6 +21,8 @@ No lock can stop a paused holder from resuming after its lease has expired. Writ
 Connection events are logged to the `ticketing` logger.
 """
 
+import sys as _sys
+
 from . import _load as _load
 from . import fencing as fencing
 from ._acquire import Acquire, AcquireAll
@@ -108,5 +110,6 @@ __all__ = [
 
 # Show the public import path in tracebacks, documentation and pickles.
 for _name in __all__:
-    if isinstance(_public := globals()[_name], type):
+    # Unlike `globals()`, this completes the imports under `-X lazy_imports=all`, which registers the error classes.
+    if isinstance(_public := getattr(_sys.modules[__name__], _name), type):
         _public.__module__ = __name__
