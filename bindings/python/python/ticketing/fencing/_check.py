@@ -49,7 +49,7 @@ class _MultiLock(Protocol):
     def domain(self) -> str | None: ...
 
 
-type _Claim = Held | _MultiLock | Mapping[str, Any] | str | bytes
+_Claim = Held | _MultiLock | Mapping[str, Any] | str | bytes
 
 #: The locks that protect a write: a ticket, a multi-lock, a grant, its JSON (text or parsed), or a list of those.
 type Claims = _Claim | Sequence[_Claim]
