@@ -17,8 +17,8 @@ if [ $# = 1 ]; then
     git clone --quiet --no-tags "$pages" "$work/clone"
     cd "$work/clone"
     follow RELEASING.md publish-requirements.txt 's/pip install/& --quiet/'
-    pip install --quiet 'pypiserver>=2.4,<3' 'uv>=0.9,<1'
-    npm install --silent --prefix "$work/tools" verdaccio@6.8 pnpm@12
+    pip install --quiet 'pypiserver>=2.4,<3' 'uv>=0.14,<1'
+    npm install --silent --prefix "$work/tools" verdaccio@6.10 pnpm@12
     cargo vendor --quiet --locked "$work/vendor"
     timeout --kill-after 10 3600 unshare --net --pid --mount-proc --kill-child env --ignore-environment LANG=C.UTF-8 \
         PATH="$work/tools/node_modules/.bin:$(rustc --print sysroot)/bin:$PATH" "$script" "$dist" "$work" </dev/null

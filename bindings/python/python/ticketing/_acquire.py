@@ -6,7 +6,6 @@ import warnings
 from collections.abc import Coroutine, Generator
 from typing import TYPE_CHECKING, Any
 
-from ._call_site import is_called_by_asyncio
 from ._calls import run, run_sync, submit_sync, wait
 from ._errors import TicketInvalidInput, TicketWarning
 from ._holding import TicketBase
@@ -14,7 +13,7 @@ from ._loop import running_loop
 from ._ticket import Ticket, Tickets
 from ._ticketing import Call, Client, Request
 from ._types import Options, Place
-from ._unawaited import truth_test_error
+from ._unawaited import has_task, truth_test_error
 
 #: The queue position of an acquire that has not started.
 NOT_QUEUED = Place(0, 0)
@@ -98,7 +97,7 @@ class AcquireBase[H: TicketBase](Coroutine[Any, Any, H]):
             self._call.cancel()
 
     def __bool__(self) -> bool:
-        if self._has_started or is_called_by_asyncio():
+        if self._has_started or has_task(self):
             return True
         self._is_reported = True
         raise truth_test_error(self._method)

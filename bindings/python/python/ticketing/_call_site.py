@@ -1,4 +1,4 @@
-"""Identifies a caller from the stack, to report a lock or ticket that is discarded or not awaited."""
+"""Identifies a line of the program from the stack, to warn of a discarded lock or ticket."""
 
 import inspect
 from types import CodeType
@@ -22,17 +22,6 @@ def is_discarded(origin: CallSite | None) -> bool:
     The result only selects a warning. See `test_discarded_ticket_warns`.
     """
     return origin is not None and (current := call_site()) is not None and _line(*origin) == _line(*current)
-
-
-def is_called_by_asyncio() -> bool:
-    """Called from the `__bool__` of a coroutine, which the `repr` of its task calls.
-
-    A coroutine is not notified when a task adopts it. See `test_logging_a_task_does_not_affect_its_acquire`.
-    """
-    frame = inspect.currentframe()
-    frame = frame and frame.f_back
-    frame = frame and frame.f_back
-    return frame is not None and frame.f_globals.get("__package__") == "asyncio"
 
 
 def _line(code: CodeType, offset: int) -> tuple[CodeType, int | None]:

@@ -1,15 +1,24 @@
 """Rejects the truth test of an acquire that is not awaited. A coroutine is always true, so the work would run unlocked."""
 
+import asyncio
 import functools
+import gc
 import inspect
 from collections.abc import Callable, Coroutine, Generator
 from typing import Any, cast
 
-from ._call_site import is_called_by_asyncio
-
 
 def truth_test_error(method: str) -> TypeError:
     return TypeError(f"{method}() acquires nothing until it is awaited: await it, or call `{method}_sync`")
+
+
+def has_task(coroutine: object) -> bool:
+    """Whether a task owns the coroutine, which then counts as awaited. The `repr` of a task tests its truth.
+
+    A coroutine is not notified when a task adopts it. `asyncio.all_tasks` would be quicker than this search of the
+    heap, but it omits finished tasks and those of other loops.
+    """
+    return any(isinstance(it, asyncio.Task) and it.get_coro() is coroutine for it in gc.get_referrers(coroutine))
 
 
 class _Acquiring(Coroutine[Any, Any, Any]):
@@ -37,7 +46,7 @@ class _Acquiring(Coroutine[Any, Any, Any]):
         return getattr(object.__getattribute__(self, "_coroutine"), name)
 
     def __bool__(self) -> bool:
-        if inspect.getcoroutinestate(self) in {inspect.CORO_RUNNING, inspect.CORO_SUSPENDED} or is_called_by_asyncio():
+        if inspect.getcoroutinestate(self) in {inspect.CORO_RUNNING, inspect.CORO_SUSPENDED} or has_task(self):
             return True
         # Suppresses the "never awaited" warning, which would repeat the error.
         self.close()

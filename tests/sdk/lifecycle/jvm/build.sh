@@ -15,5 +15,5 @@ else
     cp target/lifecycle-jvm-*.jar "$out/subjects.jar"
 fi
 # An argument file of the `java` command.
-printf '%s\n' -XX:TieredStopAtLevel=1 -XX:+UseSerialGC "\"-Djava.library.path=$out\"" -cp "\"$out/subjects.jar:$sdk\"" \
+printf '%s\n' --enable-native-access=ALL-UNNAMED -XX:TieredStopAtLevel=1 -XX:+UseSerialGC "\"-Djava.library.path=$out\"" -cp "\"$out/subjects.jar:$sdk\"" \
     >"$out/options"
