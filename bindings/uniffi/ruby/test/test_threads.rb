@@ -252,18 +252,20 @@ class ThreadsTest < Minitest::Test
     end
   end
 
-  # Runs the block and injects an asynchronous exception after +moment+ method or block returns in the gem,
-  # which is where Ruby checks for interrupts. Returns whether the exception was injected.
+  # Runs the block and injects an asynchronous exception after +moment+ lines and returns in the gem.
+  # Ruby checks for interrupts at each return and branch. Returns whether the exception was injected.
   def interrupt_at(moment)
-    returns = 0
-    trace = TracePoint.new(:return, :b_return) do |event|
+    steps = 0
+    trace = TracePoint.new(:line, :return, :b_return) do |event|
       next unless event.path.start_with?(File.dirname(Ticketing::LIBRARY))
+      # The generated code has thousands of lines, and no cleanup of its own.
+      next if event.event == :line && event.path.end_with?('ticketing_uniffi.rb')
 
-      returns += 1
-      Thread.current.raise(IOError, 'enough') if returns == moment + 1
+      steps += 1
+      Thread.current.raise(IOError, 'enough') if steps == moment + 1
     end
     trace.enable(target_thread: Thread.current) { yield }
-    returns > moment
+    steps > moment
   rescue IOError
     true
   end

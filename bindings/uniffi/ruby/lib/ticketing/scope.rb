@@ -20,11 +20,23 @@ module Ticketing
         ticket.start_block if block
         prepare&.call(ticket)
         delivered = true
-        block ? block.call(ticket) : ticket
-      rescue Exception => e # rubocop:disable Lint/RescueException
+        return ticket unless block
+
+        begin
+          block.call(ticket)
+        rescue Exception => e # rubocop:disable Lint/RescueException
+          raise
+        ensure
+          cancellation&.unsubscribe(listener)
+          # An exception would replace Thread#kill, and the thread could rescue it.
+          end_block(ticket, !e.nil? || Thread.current.status == 'aborting')
+          has_ended = true
+        end
+      rescue Exception # rubocop:disable Lint/RescueException
         delivered = false unless block
         raise
       ensure
+        # An interrupt can also abort an `ensure` clause, so this one repeats what the inner one may have missed.
         begin
           cancellation.unsubscribe(listener) if listener
         ensure
@@ -33,9 +45,8 @@ module Ticketing
             acquire&.cancel
           elsif !delivered
             ticket.abandon
-          elsif block
-            # An exception would replace Thread#kill, and the thread could rescue it.
-            end_block(ticket, !e.nil? || Thread.current.status == 'aborting')
+          elsif block && !has_ended
+            ticket.discard
           end
         end
       end
@@ -51,14 +62,10 @@ module Ticketing
 
       def end_block(ticket, has_failed)
         ticket.end_block(has_failed)
-        has_ended = true
       rescue Error => e
         raise unless has_failed
 
         warn "ticketing: the block raised an exception, and its lock was lost: #{e.message}" unless e.is_a?(Forked)
-      ensure
-        # Has an effect only if the release was interrupted before it started.
-        ticket.discard unless has_ended
       end
     end
   end
