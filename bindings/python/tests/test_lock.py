@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import functools
+import gc
 import inspect
 import re
 import typing
@@ -226,6 +227,18 @@ def test_logging_a_task_does_not_affect_its_acquire(broker: ticketing.TicketBrok
         assert "acquire" in repr(task)
         loop.run_until_complete(task).release_sync()
         assert "acquire" in repr(task)
+
+
+async def test_unretrieved_error_of_a_collected_task_is_reported(broker: ticketing.TicketBroker) -> None:
+    reports: list[str] = []
+    asyncio.get_running_loop().set_exception_handler(lambda _, context: reports.append(repr(context["future"])))
+    cycle: list[Any] = [asyncio.create_task(broker.adopt({}))]
+    cycle.append(cycle)
+    await asyncio.wait(cycle[:1])
+    await asyncio.sleep(0)
+    del cycle
+    gc.collect()
+    assert len(reports) == 1 and "TicketInvalidInput" in reports[0]
 
 
 def test_truth_test_of_a_block_raises(broker: ticketing.TicketBroker) -> None:

@@ -16,7 +16,7 @@ def has_task(coroutine: object) -> bool:
     """Whether a task owns the coroutine, which then counts as awaited. The `repr` of a task tests its truth.
 
     A coroutine is not notified when a task adopts it. `asyncio.all_tasks` would be quicker than this search of the
-    heap, but it omits finished tasks and those of other loops.
+    heap, but it requires the task's loop, which may not be running yet.
     """
     return any(isinstance(it, asyncio.Task) and it.get_coro() is coroutine for it in gc.get_referrers(coroutine))
 
@@ -24,10 +24,11 @@ def has_task(coroutine: object) -> bool:
 class _Acquiring(Coroutine[Any, Any, Any]):
     """A coroutine without a truth value."""
 
-    __slots__ = ("_coroutine",)
+    __slots__ = ("_coroutine", "_is_rejected")
 
     def __init__(self, coroutine: Coroutine[Any, Any, Any]) -> None:
         self._coroutine = coroutine
+        self._is_rejected = False
 
     def __await__(self) -> Generator[Any, Any, Any]:
         return self._coroutine.__await__()
@@ -46,8 +47,9 @@ class _Acquiring(Coroutine[Any, Any, Any]):
         return getattr(object.__getattribute__(self, "_coroutine"), name)
 
     def __bool__(self) -> bool:
-        if inspect.getcoroutinestate(self) in {inspect.CORO_RUNNING, inspect.CORO_SUSPENDED} or has_task(self):
+        if not self._is_rejected and (inspect.getcoroutinestate(self) != inspect.CORO_CREATED or has_task(self)):
             return True
+        self._is_rejected = True
         # Suppresses the "never awaited" warning, which would repeat the error.
         self.close()
         raise truth_test_error(self.__name__)
