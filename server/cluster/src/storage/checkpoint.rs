@@ -16,7 +16,7 @@ use serde::{Serialize, de::DeserializeOwned};
 use ticketing_engine::Nanos;
 
 use crate::storage::contents::{Contents, HardState, Timestamped};
-use crate::storage::directory::rewrite;
+use crate::storage::directory::{FileLock, rewrite};
 use crate::storage::error::DataDirError;
 use crate::storage::format::Format;
 use crate::storage::identity::Identity;
@@ -60,7 +60,7 @@ pub(super) struct Checkpoint {
     path: PathBuf,
     database: Database,
     /// Holds the whole-file lock that [`Self::open`] tests.
-    _lock: Option<File>,
+    _lock: Option<FileLock>,
 }
 
 /// A builder that verifies the whole database on open. Corruption must be detected before the node
@@ -89,8 +89,7 @@ impl Checkpoint {
         let database = builder().open(path).map_err(|error| Problem::from(error).at(path, "open"))?;
         // redb opens only an unlocked file, and then takes byte-range locks, which the test above does not see on
         // Linux. Where the two kinds conflict, as on NFS, macOS and Windows, this fails and is not needed.
-        let _ = file.try_lock();
-        Ok(Self { _lock: Some(file), ..Self::of(database, path) })
+        Ok(Self { _lock: file.try_lock().is_ok().then(|| FileLock(file)), ..Self::of(database, path) })
     }
 
     pub(super) fn of(database: Database, path: &Path) -> Self {

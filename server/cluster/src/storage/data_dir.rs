@@ -1,6 +1,6 @@
 //! The data directory: locking it, and creating, recovering and removing the node in it.
 
-use std::fs::{self, File, OpenOptions, TryLockError};
+use std::fs::{self, OpenOptions, TryLockError};
 use std::io::{self, Seek as _, Write as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use ticketing_peer::ClusterId;
 use tracing::{info, warn};
 
 use crate::storage::checkpoint::Checkpoint;
-use crate::storage::directory::{create_durable, sync};
+use crate::storage::directory::{FileLock, create_durable, sync};
 use crate::storage::error::DataDirError;
 use crate::storage::identity::Identity;
 use crate::storage::lifetime::Uptime;
@@ -37,15 +37,8 @@ pub(crate) struct DataDir {
     /// The source of the system uptime. Tests replace it to simulate reboots.
     pub(super) uptime: fn() -> Option<Uptime>,
     /// The OS releases the lock when the file is closed, even if the process is killed.
-    lock: File,
+    lock: FileLock,
     pub(crate) token_floor: TokenFloor,
-}
-
-impl Drop for DataDir {
-    fn drop(&mut self) {
-        // Closing the file is not enough: a child process that is being spawned holds a copy of the descriptor.
-        let _ = self.lock.unlock();
-    }
 }
 
 impl DataDir {
@@ -60,7 +53,7 @@ impl DataDir {
             TryLockError::Error(error) => DataDirError::io(&lock_path, "lock")(error),
         })?;
         let token_floor = TokenFloor::read(directory)?;
-        Ok(Self { directory: directory.to_owned(), uptime: Uptime::now, lock, token_floor })
+        Ok(Self { directory: directory.to_owned(), uptime: Uptime::now, lock: FileLock(lock), token_floor })
     }
 
     /// Recovers the node in this directory, if there is one.
@@ -80,7 +73,7 @@ impl DataDir {
         }
         if !self.node().try_exists().map_err(DataDirError::io(&self.node(), "read"))? {
             let lock =
-                self.lock.metadata().map_err(DataDirError::io(&self.directory.join("lock"), "read"))?;
+                self.lock.0.metadata().map_err(DataDirError::io(&self.directory.join("lock"), "read"))?;
             if lock.len() > 0 {
                 let problem =
                     "the subdirectory `node` is missing, but the file `lock` records that it existed";
@@ -172,7 +165,7 @@ impl DataDir {
     }
 
     fn write_lock_file(&self, content: &[u8]) -> Result<(), DataDirError> {
-        let mut file = &self.lock;
+        let mut file = &self.lock.0;
         let mut write = || {
             file.rewind()?;
             file.write_all(content)?;

@@ -10,6 +10,17 @@ const REWRITE_BYTES: u64 = 256 << 10;
 /// The usual block size of a file system.
 const BLOCK_BYTES: usize = 4 << 10;
 
+/// A locked file, which is unlocked when this is dropped.
+#[derive(Debug)]
+pub(super) struct FileLock(pub(super) File);
+
+impl Drop for FileLock {
+    fn drop(&mut self) {
+        // Closing the file is not enough: a child process that is being spawned holds a copy of the descriptor.
+        let _ = self.0.unlock();
+    }
+}
+
 /// Creates a directory and any missing parents. They are durable when this returns.
 pub(crate) fn create_durable(directory: &Path) -> Result<(), io::Error> {
     create_with(directory, sync)

@@ -21,7 +21,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use ticketing_peer::ClusterId;
 
-use crate::storage::directory::{create_durable, sync};
+use crate::storage::directory::{FileLock, create_durable, sync};
 use crate::types::calls::Form;
 
 const VERSION: u32 = 1;
@@ -84,14 +84,7 @@ pub(crate) struct Marker {
     /// Held during a write. `recorded` is not, because async tasks read it and a disk can hang.
     writing: Mutex<()>,
     /// The OS releases the lock when the file is closed, even if the process is killed.
-    lock_file: File,
-}
-
-impl Drop for Marker {
-    fn drop(&mut self) {
-        // Closing the file is not enough: a child process that is being spawned holds a copy of the descriptor.
-        let _ = self.lock_file.unlock();
-    }
+    _lock_file: FileLock,
 }
 
 impl Marker {
@@ -118,7 +111,7 @@ impl Marker {
             directory: directory.to_owned(),
             recorded: Mutex::new(recorded),
             writing: Mutex::new(()),
-            lock_file: lock,
+            _lock_file: FileLock(lock),
         })
     }
 
