@@ -34,13 +34,26 @@ pub fn binary(package: &str, name: &str) -> PathBuf {
     path
 }
 
-/// Cargo's target directory: `CARGO_TARGET_DIR`, or else the workspace's default.
+/// Cargo's target directory, as its configuration and environment select it.
 ///
 /// The path of the running test cannot reveal it, because Cargo keeps tests in directories whose layout is private.
 #[must_use]
-pub fn target_dir() -> PathBuf {
-    let name = env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into());
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(name)
+pub fn target_dir() -> &'static Path {
+    static DIRECTORY: LazyLock<PathBuf> = LazyLock::new(|| {
+        let output = cargo().args(["metadata", "--no-deps", "--format-version=1"]).output();
+        let output = output.expect("cargo can be run");
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        let metadata: serde_json::Value = serde_json::from_slice(&output.stdout).expect("JSON");
+        metadata["target_directory"].as_str().expect("a path").into()
+    });
+    &DIRECTORY
+}
+
+/// Cargo in the workspace root, against which a relative `CARGO_TARGET_DIR` is resolved.
+fn cargo() -> Command {
+    let mut cargo = Command::new(env!("CARGO"));
+    cargo.current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("../.."));
+    cargo
 }
 
 /// Whether the binary is newer than every source file in its dep-info file.
@@ -63,25 +76,18 @@ fn is_fresh(binary: &Path) -> bool {
 }
 
 fn build(package: &str, name: &str) {
-    let cargo = env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let options: &[&str] = if cfg!(debug_assertions) {
         // These options resolve features as `cargo test` does, so that its build is reused.
         &["--workspace", "--examples", "--bin", name]
     } else {
         &["--release", "--package", package, "--bin", name]
     };
-    let mut build = Command::new(cargo);
+    let mut build = cargo();
     // Some build scripts rerun if they inherit the variables that Cargo set for this test's package.
     let is_from_cargo = |name: &str| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_");
     for (name, _) in env::vars_os().filter(|(name, _)| name.to_str().is_some_and(is_from_cargo)) {
         build.env_remove(name);
     }
-    let status = build
-        .current_dir(env!("CARGO_MANIFEST_DIR"))
-        .args(["build", "--quiet", "--target-dir"])
-        .arg(target_dir())
-        .args(options)
-        .status()
-        .expect("cargo can be run");
+    let status = build.args(["build", "--quiet"]).args(options).status().expect("cargo can be run");
     assert!(status.success(), "cargo could not build {name}");
 }
