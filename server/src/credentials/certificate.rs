@@ -116,7 +116,8 @@ mod tests {
         let mut params = rcgen::CertificateParams::default();
         (params.not_before, params.not_after) =
             (rcgen::date_time_ymd(from, 1, 1), rcgen::date_time_ymd(until, 1, 1));
-        params.self_signed(&rcgen::KeyPair::generate().unwrap()).unwrap().der().clone()
+        let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
+        params.self_signed(&key).unwrap().der().clone()
     }
 
     #[test]

@@ -18,7 +18,7 @@ func TestRelease(t *testing.T) {
 	proxy := t.TempDir()
 	p.run(`library=$HOME/libticketing-$(uname -m)-unknown-linux-gnu.a
 		cp "$REPOSITORY/bindings/go/internal/native/libticketing-static.a" "$library"
-		touch "${library%gnu.a}musl.a"
+		ar rc "${library%gnu.a}musl.a"
 		CLONE/bindings/go/scripts/release.sh ` + proxy + ` "$HOME"/libticketing-*.a`)
 	// The adapters' other dependencies come from this machine's module cache.
 	for _, adapter := range []string{"../../gocron", "../../goose", "../../otel"} {
