@@ -23,7 +23,7 @@ jobs:
       container: ${{ steps.list.outputs.container }}
       host: ${{ steps.list.outputs.host }}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
       - uses: ./.github/actions/toolchains
       - id: list
         shell: bash
@@ -73,7 +73,7 @@ jobs:
     env:
       pages: .
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
       - run: |
           . tests/release/manual/blocks.sh
           follow docs/install.md rust:1.100-alpine
