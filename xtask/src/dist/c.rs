@@ -113,7 +113,8 @@ pub(super) fn install(consumer: &Consumer, dist: &Path) -> Result<PathBuf> {
 pub(super) fn check(consumer: &Consumer, dist: &Path) -> Result<()> {
     let prefix = install(consumer, dist)?;
     let library = fs::read(prefix.join("lib").join(soname(Target::host()?)))?;
-    let has_paths = String::from_utf8_lossy(&library).contains("cargo/registry/");
+    // The standard library's own dependencies are under `/cargo/registry/HASH`, on any machine.
+    let has_paths = String::from_utf8_lossy(&library).contains("cargo/registry/src/");
     ensure!(!has_paths, "the library contains paths of the build machine: check --remap-path-prefix");
     consumer.write("main.c", &consumer.quick_start("c")?)?;
 
