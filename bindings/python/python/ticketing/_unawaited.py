@@ -1,6 +1,7 @@
 """Rejects the truth test of an acquire that is not awaited. A coroutine is always true, so the work would run unlocked."""
 
 import asyncio
+import contextlib
 import functools
 import gc
 import inspect
@@ -15,10 +16,17 @@ def truth_test_error(method: str) -> TypeError:
 def has_task(coroutine: object) -> bool:
     """Whether a task owns the coroutine, which then counts as awaited. The `repr` of a task tests its truth.
 
-    A coroutine is not notified when a task adopts it. `asyncio.all_tasks` would be quicker than this search of the
-    heap, but it requires the task's loop, which may not be running yet.
+    A coroutine is not notified when a task adopts it, so this searches for the task.
     """
-    return any(isinstance(it, asyncio.Task) and it.get_coro() is coroutine for it in gc.get_referrers(coroutine))
+
+    def owns(candidate: object) -> bool:
+        return isinstance(candidate, asyncio.Task) and candidate.get_coro() is coroutine
+
+    with contextlib.suppress(RuntimeError):
+        if any(map(owns, asyncio.all_tasks())):
+            return True
+    # The task's loop may not be running in this thread. A search of the heap takes milliseconds.
+    return any(map(owns, gc.get_referrers(coroutine)))
 
 
 class _Acquiring(Coroutine[Any, Any, Any]):
