@@ -92,7 +92,7 @@ class TicketBroker {
   /**
    * Creates a client for the given servers: `TicketBroker.connect('a:5225', 'b:5225', 'c:5225', { secret })`.
    *
-   * @param {string[] | [...addrs: string[], options: ConnectOptions] | [addrs: readonly string[], options?: ConnectOptions]} addrs
+   * @param {string[] | [addrs: readonly string[], options?: ConnectOptions] | [...addrs: string[], options: ConnectOptions]} addrs
    */
   static connect(...addrs) {
     const last = addrs.at(-1);

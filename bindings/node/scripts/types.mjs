@@ -118,7 +118,7 @@ function publish(declaration, isExported) {
   let text = declaration.getText();
   cuts.sort(([a], [b]) => b - a);
   for (const [from, to, replacement] of cuts) text = text.slice(0, from - start) + replacement + text.slice(to - start);
-  text = text.replace(/^(export |declare )*/, has('abstract', declaration) ? 'export abstract ' : 'export ');
+  text = withOptionsLast(text).replace(/^(export |declare )*/, has('abstract', declaration) ? 'export abstract ' : 'export ');
   // A class that is not exported is declared as an interface.
   if (!isExported) text = text.replace(/^export class/, 'export interface');
   if (declaration.name.text === 'TicketErrorCode') text = text.replace('string', errorCodes().join(' | '));
@@ -153,6 +153,18 @@ function overloads(method) {
   const text = method.getText();
   const [before, after] = [text.slice(0, list.type.getStart() - method.getStart()), text.slice(list.type.end - method.end)];
   return types.slice(1).map((type, index) => [types[index].end, type.getStart(), `${after}\n    ${before}`]);
+}
+
+// If no overload matches a call, the compiler reports only the error of the last one. To name a misspelled option, the
+// usual overloads with options are repeated at the end. Moving them would make a key of type `any` select several keys.
+function withOptionsLast(text) {
+  const signatures = text.matchAll(/^ {4}(?:static )?(\w+)(?:<T>)?\(([.\w]+).*;$/gm);
+  for (const group of Map.groupBy(signatures, ([, name]) => name).values()) {
+    const [[, , first], [last]] = [group[0], group.at(-1)];
+    const usual = group.filter(([line, , parameter]) => parameter === first && /\boptions\??:/.test(line)).map(([line]) => line);
+    if (!usual.includes(last)) text = text.replace(last, () => [last, ...usual.toReversed()].join('\n'));
+  }
+  return text;
 }
 
 function has(tag, node) {

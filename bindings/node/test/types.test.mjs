@@ -39,6 +39,7 @@ test('the compiler names a misspelled option in every options type', async (t) =
     ConnectOptions: "TicketBroker.connect('a', { misspelt: 1 })",
     AcquireOptions: "broker.acquire('k', { misspelt: 1 })",
     'Omit<AcquireOptions, "wait">': "broker.tryAcquire('k', { misspelt: 1 })",
+    HoldOptions: "broker.hold('k', { misspelt: 1 }, () => {})",
     LockOptions: "broker.withLock('k', { misspelt: 1 }, () => {})",
     FenceOptions: "schema('sqlite', { misspelt: 1 })",
   };

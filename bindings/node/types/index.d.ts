@@ -19,8 +19,8 @@ export class TicketBroker {
      * Creates a client for the given servers: `TicketBroker.connect('a:5225', 'b:5225', 'c:5225', { secret })`.
      */
     static connect(...addrs: string[]): TicketBroker;
-    static connect(...addrs: [...addrs: string[], options: ConnectOptions]): TicketBroker;
     static connect(...addrs: [addrs: readonly string[], options?: ConnectOptions]): TicketBroker;
+    static connect(...addrs: [...addrs: string[], options: ConnectOptions]): TicketBroker;
     /**
      * Throws `TicketInvalidInput` for invalid options, and `TicketTlsError` for an unusable certificate or server name.
      */
@@ -92,6 +92,8 @@ export class TicketBroker {
      * Runs `fn` under multiple locks that are acquired with `options`.
      */
     hold<T>(keys: Keys, options: HoldOptions | undefined, fn: (tickets: Tickets, signal: AbortSignal) => T | PromiseLike<T>): Promise<T>;
+    hold(key: string, options: HoldOptions): Promise<Ticket>;
+    hold<T>(key: string, options: HoldOptions | undefined, fn: (ticket: Ticket, signal: AbortSignal) => T | PromiseLike<T>): Promise<T>;
     /**
      * Like `hold`, but skips `fn` if the lock is held. Every other error rejects, including an outage and a
      * `TicketTimeout` that `fn` throws.
@@ -110,6 +112,7 @@ export class TicketBroker {
      * Tries to acquire multiple locks with `options`.
      */
     tryHold<T>(keys: Keys, options: HoldOptions | undefined, fn: (tickets: Tickets, signal: AbortSignal) => T | PromiseLike<T>): Promise<Attempt<T>>;
+    tryHold<T>(key: string, options: HoldOptions | undefined, fn: (ticket: Ticket, signal: AbortSignal) => T | PromiseLike<T>): Promise<Attempt<T>>;
     /**
      * Waits in the queue of `key`, then holds the lock for a fixed lease. Use it to `detach` a lock or to read the queue
      * position, and otherwise prefer `hold`. Locks are not reentrant: a holder that acquires the same key again queues like
@@ -138,6 +141,7 @@ export class TicketBroker {
      * Overload that takes `wait` and `lease` as positional arguments.
      */
     acquire(key: string, wait?: number | undefined, lease?: number | undefined): Acquire;
+    acquire(key: string, options?: AcquireOptions | undefined): Acquire;
     /**
      * Acquires 1 to 256 distinct locks for a fixed lease, all or nothing. Duplicate keys are dropped. Free keys take one round
      * trip together.
@@ -160,6 +164,7 @@ export class TicketBroker {
      * Overload that takes `wait` and `lease` as positional arguments.
      */
     acquireAll(keys: Keys, wait?: number | undefined, lease?: number | undefined): AcquireAll;
+    acquireAll(keys: Keys, options?: AcquireOptions | undefined): AcquireAll;
     /**
      * Tries once to acquire the lock for a fixed lease, without queueing. Rejects with `TicketTimeout` if the lock is held.
      */
@@ -168,6 +173,7 @@ export class TicketBroker {
      * Overload that takes `lease` as a positional argument.
      */
     tryAcquire(key: string, lease?: number | undefined): Acquire;
+    tryAcquire(key: string, options?: Omit<AcquireOptions, "wait"> | undefined): Acquire;
     /**
      * A second name for `hold` with a callback.
      */
@@ -185,6 +191,7 @@ export class TicketBroker {
      * Runs `fn` under multiple locks that are acquired with `options`.
      */
     withLock<T>(keys: Keys, options: LockOptions | undefined, fn: (tickets: Tickets, signal: AbortSignal) => T | PromiseLike<T>): Promise<T>;
+    withLock<T>(key: string, options: LockOptions | undefined, fn: (ticket: Ticket, signal: AbortSignal) => T | PromiseLike<T>): Promise<T>;
     /**
      * A second name for `tryHold`.
      */
@@ -201,6 +208,7 @@ export class TicketBroker {
      * Tries to acquire multiple locks with `options`.
      */
     tryWithLock<T>(keys: Keys, options: LockOptions | undefined, fn: (tickets: Tickets, signal: AbortSignal) => T | PromiseLike<T>): Promise<Attempt<T>>;
+    tryWithLock<T>(key: string, options: LockOptions | undefined, fn: (ticket: Ticket, signal: AbortSignal) => T | PromiseLike<T>): Promise<Attempt<T>>;
     /**
      * Waits to win the election `name`, runs `fn` as its leader, and resigns however `fn` exits. Settles with the result
      * or error of `fn`. `value` is what observers see, such as an address: one non-empty line, with at most 160 bytes
