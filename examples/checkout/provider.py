@@ -1,6 +1,7 @@
 """A stand-in for a payment provider, which keeps its charges in memory.
 
-POST /charges accepts the card `valid`, and declines all others with 402. POST /refunds refunds a charge by its ID.
+POST /charges accepts the card `valid`. It rejects the card `unknown` with 400 and a card error, without creating a charge,
+and declines all others with 402. POST /refunds refunds a charge by its ID.
 A repeated request with the same `Idempotency-Key` gets the first response again. A different request with that key gets 422.
 """
 
@@ -40,6 +41,8 @@ class Provider(ThreadingHTTPServer):
 
     def execute(self, path: str, body: object) -> Response:
         match path, body:
+            case "/charges", {"reservation": str(), "card": "unknown"}:
+                return 400, {"type": "card_error", "error": "unknown card"}
             case "/charges", {"reservation": str(reservation), "card": str(card)}:
                 id = f"charge-{uuid.uuid4()}"
                 self.charges[id] = Charge(reservation, "charged" if card == "valid" else "declined")

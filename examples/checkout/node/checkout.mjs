@@ -4,7 +4,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 
 import { guardPg } from 'ticketing/fencing';
 
-// A guard may need 10 s to get past a paused holder, so the deadline of a transaction must be longer.
+// A guard can wait for a paused holder until its idle timeout, so the deadline of a transaction must be longer.
 const TRANSACTION_SECS = 15;
 const PROVIDER_SECS = 10;
 
@@ -169,7 +169,7 @@ export class Checkout {
     }
   }
 
-  /** Returns the charge's `id` and `state`, which is one of the expected states. After any error, the outcome is unknown. */
+  /** Returns the charge's `id`, if any, and one of the expected states. After any error, the outcome is unknown. */
   async callProvider(path, key, body, ...expected) {
     const response = await fetch(this.providerUrl + path, {
       method: 'POST',
@@ -181,6 +181,8 @@ export class Checkout {
     // The status alone proves nothing, because a maintenance page can have status 200.
     const charge = await response.json().catch(() => null);
     if ([200, 402].includes(response.status) && typeof charge?.id === 'string' && expected.includes(charge.state)) return charge;
+    // A card error guarantees that nothing was charged. Another 400 can come from a proxy, after an earlier attempt.
+    if (response.status === 400 && charge?.type === 'card_error' && expected.includes('declined')) return { id: null, state: 'declined' };
     throw new Error(`unexpected response from the provider: path=${path} status=${response.status}`);
   }
 }

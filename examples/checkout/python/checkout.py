@@ -14,7 +14,7 @@ from psycopg_pool import AsyncConnectionPool
 from ticketing import TicketBroker
 from ticketing.fencing import guard_async
 
-# A guard may need 10 s to get past a paused holder, so the deadline of a transaction must be longer.
+# A guard can wait for a paused holder until its idle timeout, so the deadline of a transaction must be longer.
 TRANSACTION_SECS = 15
 PROVIDER_SECS = 10
 
@@ -64,7 +64,7 @@ class Reservation:
     expires_at: datetime
     payment_key: str  # This field and the next are set when the payment starts.
     card: str
-    charge_id: str  # set when the provider has responded
+    charge_id: str  # set when the provider has reported a charge
 
 
 async def read(db: AsyncConnection, id: str) -> Reservation:
@@ -180,8 +180,8 @@ class Checkout:
                 logging.warning("sweep failed: %r", error)
             await asyncio.sleep(2)
 
-    async def call_provider(self, path: str, key: str, body: dict[str, str], *expected: str) -> tuple[str, str]:
-        """Returns the charge's ID and one of the expected states. After any error, the outcome is unknown."""
+    async def call_provider(self, path: str, key: str, body: dict[str, str], *expected: str) -> tuple[str | None, str]:
+        """Returns the charge's ID, if any, and one of the expected states. After any error, the outcome is unknown."""
         # The timeouts of httpx cover only inactivity, so they would never end a response that trickles in.
         with anyio.fail_after(PROVIDER_SECS):
             response = await self.provider.post(path, headers={"Idempotency-Key": key}, json=body, timeout=None)
@@ -190,4 +190,7 @@ class Checkout:
             match response.status_code, response.json():
                 case 200 | 402, {"id": str(id), "state": str(state)} if state in expected:
                     return id, state
+                # A card error guarantees that nothing was charged. Another 400 can come from a proxy, after an earlier attempt.
+                case 400, {"type": "card_error"} if "declined" in expected:
+                    return None, "declined"
         raise ProviderError(f"unexpected response from the provider: path={path} status={response.status_code}")

@@ -509,6 +509,15 @@ def test_provider_failure_is_not_a_decline(shop: Shop) -> None:
     assert shop.audit() == []
 
 
+def test_card_that_the_provider_rejects_is_declined(shop: Shop) -> None:
+    ada = Buyer("ada", shop.first)
+    assert ada.reserve(1) == RESERVED
+    assert shop.first.send("POST", "ada/pay", {"card": "unknown"}) == ada.pay() == (409, "declined")
+    assert shop.provider.requests == ["ada"]
+    assert shop.provider.charges == {}
+    assert Buyer("bob", shop.second).buy(1) == SOLD
+
+
 def test_stand_in_provider_binds_a_key_to_one_request() -> None:
     def call(key: str, path: str, **body: str) -> tuple[int, bytes]:
         return exchange(provider.server_port, "POST", path, json.dumps(body), {"Idempotency-Key": key})
@@ -548,6 +557,8 @@ def test_only_a_result_from_the_provider_ends_a_payment(shop: Shop) -> None:
     pages = [page(status=status) for status in (302, 307, 200)]
     pages += [page(status=status, content=b"<h1>Maintenance</h1>") for status in (200, 402)]
     pages += [page(content=content) for content in (b"null", b'{"state": "charged"}', b'{"id": "1", "state": "pending"}')]
+    pages += [page(status=400, content=content) for content in (b"Bad Request", b"null", b'{"error": "invalid request"}')]
+    pages += [page(status=500, content=b'{"type": "card_error"}')]
     with shop.provider.replaced_by(pages[0]):
         for handler in pages:
             shop.provider.RequestHandlerClass = handler
