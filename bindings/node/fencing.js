@@ -30,11 +30,11 @@
  * }} SqliteDatabase
  */
 
-/** @import { Claims, FenceOptions, FenceResult, FenceStatement } from './lib/fencing/check.js' */
+/** @import { Claims, FenceOptions, FenceResult } from './lib/fencing/check.js' */
 
 const { EventEmitter } = require('node:events');
 
-const { Check, schema } = require('./lib/fencing/check.js');
+const { ABORT, Check, SAVEPOINT_PROBE, schema } = require('./lib/fencing/check.js');
 const errors = require('./lib/fencing/errors.js');
 const { failKnexTransaction, rollBackFailedKnexCommit } = require('./lib/fencing/knex.js');
 const { hasOrmTransaction, inSqliteTransactionFunction } = require('./lib/fencing/transaction-owner.js');
@@ -42,12 +42,6 @@ const { typeError } = require('./lib/input.js');
 const { warn } = require('./lib/warnings.js');
 
 const { FencingError } = errors;
-
-// Always fails, which makes PostgreSQL reject every later statement in the transaction.
-const ABORT = "DO $$ BEGIN RAISE 'ticketing: transaction rejected by the fence'; END $$";
-
-// Fails within a savepoint.
-const SAVEPOINT_PROBE = 'SELECT pg_export_snapshot()';
 
 const OTHER_LIBRARIES = 'for another PostgreSQL library, use guardPostgres (see docs/concepts/fencing.md)';
 
@@ -63,14 +57,14 @@ const ignoreConnectionError = () => {};
  * Every key of a multi-lock or a list is fenced, in key order. A shared lock is fenced by its generation, and a
  * semaphore's permit also by its slot.
  *
- * Rolls back the transaction and rejects with `StaleToken` if the fence has seen a higher token, `ForeignDomain` if the
- * fence belongs to another fencing domain, `UnusableFence` if the table is missing or cannot store every token, or
- * `NoTransaction` if no transaction is open. Driver errors, such as a deadlock, propagate unchanged.
+ * Rejects with `StaleToken` if the fence has seen a higher token, `ForeignDomain` if the fence belongs to another fencing
+ * domain, `UnusableFence` if the table is missing or cannot store every token, or `NoTransaction` if no transaction is
+ * open. Driver errors propagate unchanged. One of them is 55P03, if another transaction keeps a fence locked for
+ * `lock_timeout`, or for 50 s if that is unset.
  *
- * Set `managed` if a query builder or an ORM owns the transaction. A rejection then aborts it instead: every later
- * statement fails until the owner rolls back, fully or to a savepoint. Otherwise, if the caller catches the error and
- * continues, a later write can commit. A rejection within a savepoint also emits a process warning, because the outer
- * transaction is not protected.
+ * An error aborts the transaction, so it cannot commit even if the error is caught. Every later statement fails until
+ * the caller, or the library that owns the transaction, rolls back. Guard in the outermost transaction, because a rollback
+ * to a savepoint undoes the abort. A rejection within a savepoint emits a process warning. `managed` has no effect.
  *
  * @param {PgClient} client
  * @param {Claims} ticket
@@ -78,26 +72,18 @@ const ignoreConnectionError = () => {};
  */
 async function guardPg(client, ticket, options = {}) {
   checkConnection(client, 'query', 'a pg client');
-  const check = new Check('postgresql', '$1', ticket, options);
-  // A later holder can terminate this connection, and an `error` event without a listener would crash the process.
+  // A pool does not listen for the errors of a checked-out client, so a lost connection would crash the process.
   if (client instanceof EventEmitter) client.off('error', ignoreConnectionError).on('error', ignoreConnectionError);
-  /** @param {FenceStatement} statement */
-  const execute = async ({ sql, values }) => {
+  /** @type {(text: string, values: string[]) => Promise<unknown[]>} */
+  const execute = async (text, values) => {
     try {
-      return (await client.query({ text: sql, values, rowMode: 'array' })).rows[0];
+      return [(await client.query({ text, values, rowMode: 'array' })).rows[0]];
     } catch (cause) {
       // An ORM's `query` has other arguments or another result. A check of the class would reject wrapped clients.
       throw cause instanceof TypeError ? new TypeError(`connection must be a pg client: ${OTHER_LIBRARIES}`, { cause }) : cause;
     }
   };
-  const managed = options.managed ?? hasOrmTransaction(client);
-  const reject = (/** @type {Error} */ error) => {
-    if (managed) return abortPg(async (sql) => client.query(sql), error);
-    const rollback = client.query('ROLLBACK');
-    failKnexTransaction(client, 'query', error);
-    return rollback;
-  };
-  await run(check, execute, reject);
+  await guardPostgres(execute, ticket, options);
 }
 
 /**
@@ -107,9 +93,8 @@ async function guardPg(client, ticket, options = {}) {
  * `execute` runs one statement in the open transaction, and returns its rows (objects or arrays), or a result with
  * `rows`. The placeholders are `$1`, `$2` and so on, each once and in that order.
  *
- * Rejects with `NoTransaction` if the statements do not share a transaction. An error aborts the transaction, so it
- * cannot commit even if the error is caught. That requires an `execute` that works and uses the transaction. Guard in the
- * outermost transaction, because a rollback to a savepoint undoes the abort.
+ * Rejects with `NoTransaction` if the statements do not share a transaction. The guard can abort the transaction only if
+ * `execute` works and uses that transaction.
  *
  * @param {(sql: string, values: string[]) => PromiseLike<unknown>} execute
  * @param {Claims} ticket
@@ -119,9 +104,9 @@ async function guardPostgres(execute, ticket, options = {}) {
   if (typeof execute !== 'function') throw typeError('execute', 'a function of (sql, values)', execute);
   try {
     const check = new Check('postgresql', '$1', ticket, options);
-    for (const { sql, values, returnsRow } of check) {
+    for (const { sql, values } of check) {
       const result = /** @type {any} */ (await execute(sql, values.map(String)));
-      const rows = returnsRow ? (result?.rows ?? result) : [[]];
+      const rows = result?.rows ?? result;
       // Every query returns one row. The fence would report any other result as a missing table.
       if (!Array.isArray(rows) || rows.length !== 1) throw typeError('the result of execute', "the array of the statement's rows", result);
       check.record(Object.values(rows[0]));
@@ -154,8 +139,9 @@ const SNAPSHOT_CONFLICT = 1020;
 /**
  * Like `guardPg`, in the transaction that `beginTransaction` opened on this `mysql2` connection.
  *
- * With `managed`, a rejection replaces the transaction with a read-only one, so every later write fails until the owner
- * commits or rolls back. Savepoints do not survive.
+ * A rejection rolls back the transaction, so a later write would commit on its own. Set `managed` if a query builder or
+ * an ORM owns the transaction. A rejection then replaces it with a read-only one, so every later write fails until the
+ * owner commits or rolls back. Savepoints do not survive.
  *
  * @param {MysqlConnection | { promise(): MysqlConnection }} connection
  * @param {Claims} ticket
@@ -167,16 +153,6 @@ async function guardMysql(connection, ticket, options = {}) {
   checkConnection(promised, 'query', 'a mysql2 connection');
   const check = new Check('mysql', '?', ticket, options);
   let wasRolledBack = false;
-  /** @param {FenceStatement} statement */
-  const execute = async ({ sql, values, returnsRow }) => {
-    try {
-      const [result] = await promised.query({ sql, values, rowsAsArray: true });
-      return returnsRow ? result[0] : (result.serverStatus & IN_TRANSACTION) !== 0;
-    } catch (/** @type {any} */ error) {
-      wasRolledBack ||= error.errno === SNAPSHOT_CONFLICT;
-      throw error;
-    }
-  };
   const managed = options.managed ?? hasOrmTransaction(connection);
   const reject = async (/** @type {Error} */ error) => {
     // Without an open transaction, there is no owner to end the read-only one.
@@ -186,11 +162,25 @@ async function guardMysql(connection, ticket, options = {}) {
     await rollback;
     if (hasOwner) await promised.query('START TRANSACTION READ ONLY');
   };
-  await run(check, execute, reject);
+  try {
+    for (const { sql, values, returnsRow } of check) {
+      try {
+        const [result] = await promised.query({ sql, values, rowsAsArray: true });
+        check.record(returnsRow ? result[0] : (result.serverStatus & IN_TRANSACTION) !== 0);
+      } catch (/** @type {any} */ error) {
+        wasRolledBack ||= error.errno === SNAPSHOT_CONFLICT;
+        check.fail(error);
+      }
+    }
+  } catch (error) {
+    // The caller handles driver errors, such as a deadlock or a lost connection.
+    if (error instanceof FencingError) await reject(error);
+    throw error;
+  }
 }
 
 /**
- * Like `guardPg`, inside `database.transaction(…).immediate(…)` of `better-sqlite3`.
+ * Like `guardMysql`, inside `database.transaction(…).immediate(…)` of `better-sqlite3`.
  *
  * Set `managed` in such a function. A rejection then makes the commit fail. That requires the pragma `foreign_keys`,
  * which the driver enables; if it is off, the transaction is rolled back.
@@ -249,27 +239,6 @@ function preventCommit(database) {
   } catch {
     // For example, the connection is read-only. The caller reports the rejection instead.
     return false;
-  }
-}
-
-/**
- * @param {Check} check
- * @param {(statement: FenceStatement) => Promise<FenceResult>} execute
- * @param {(rejection: Error) => Promise<unknown>} rollback
- */
-async function run(check, execute, rollback) {
-  try {
-    for (const statement of check) {
-      try {
-        check.record(await execute(statement));
-      } catch (error) {
-        check.fail(error);
-      }
-    }
-  } catch (error) {
-    // The caller handles driver errors, such as a deadlock or a lost connection.
-    if (error instanceof FencingError) await rollback(error);
-    throw error;
   }
 }
 

@@ -12,7 +12,7 @@
 /* The fencing rule from docs/concepts/fencing.md: raises the key's stored token and returns whether it now equals ours. */
 static const char FENCE[] =
     "INSERT INTO ticketing_fence AS fence (lock_key, domain, token) SELECT $1::text, $2::text, $3::numeric "
-    "FROM pg_advisory_xact_lock(hashtextextended('ticketing_fence ' || $1, 0)) "
+    "FROM pg_advisory_xact_lock(hashtextextended($1, 'ticketing_fence'::regclass::bigint)) "
     "ON CONFLICT (lock_key) DO UPDATE "
     "SET token = CASE WHEN fence.domain = EXCLUDED.domain THEN GREATEST(fence.token, EXCLUDED.token) ELSE fence.token END "
     "RETURNING fence.domain = $2 AND fence.token = $3::numeric";

@@ -23,7 +23,7 @@ SELECT count(*) AS orders, coalesce(sum(price), 0) AS total FROM orders WHERE da
 BEGIN;
 INSERT INTO ticketing_fence AS fence (lock_key, domain, token)
 SELECT :'key', :'domain', :'token'
-  FROM pg_advisory_xact_lock(hashtextextended('ticketing_fence ' || :'key', 0))
+  FROM pg_advisory_xact_lock(hashtextextended(:'key', 'ticketing_fence'::regclass::bigint))
 ON CONFLICT (lock_key) DO UPDATE
    SET token = CASE WHEN fence.domain = EXCLUDED.domain THEN GREATEST(fence.token, EXCLUDED.token) ELSE fence.token END
 RETURNING fence.domain = :'domain' AND fence.token = :'token' AS passed \gset

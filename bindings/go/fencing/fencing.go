@@ -93,14 +93,7 @@ func GuardPgx[R Row](ctx context.Context, fence Fence, tx PgxTx[R], grants ...ti
 		return invalid("Fence.Dialect is %q: pgx requires fencing.PostgreSQL", fence.Dialect)
 	}
 	return fence.check(grants, func(statement *step) ([]*string, error) {
-		row, err := scan(tx.QueryRow(ctx, statement.SQL, statement.arguments()...))
-		if err != nil && !statement.ReturnsRow {
-			// Before 5.7, pgx has its own error for a missing row. A real failure aborts the transaction.
-			if tx.QueryRow(ctx, "SELECT 1").Scan(new(int)) == nil {
-				return []*string{}, nil
-			}
-		}
-		return row, err
+		return scan(tx.QueryRow(ctx, statement.SQL, statement.arguments()...))
 	})
 }
 

@@ -65,6 +65,18 @@ impl Fence {
         dialect.parse().and_then(|it: Dialect| it.schema(table)).map_err(invalid)
     }
 
+    /// Returns the statement that aborts a PostgreSQL transaction.
+    #[napi(catch_unwind)]
+    pub fn abort_statement() -> &'static str {
+        fencing::ABORT
+    }
+
+    /// Returns the statement that fails within a PostgreSQL savepoint.
+    #[napi(catch_unwind)]
+    pub fn savepoint_probe() -> &'static str {
+        fencing::SAVEPOINT_PROBE
+    }
+
     /// Returns the next statement, a rejection, `true` to write, or `false` to report the first driver error.
     #[napi(catch_unwind)]
     pub fn step(&self) -> Either3<FenceStatement, FenceRejection, bool> {

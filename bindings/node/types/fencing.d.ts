@@ -11,14 +11,14 @@ import type { TicketError } from './index.js';
  * Every key of a multi-lock or a list is fenced, in key order. A shared lock is fenced by its generation, and a
  * semaphore's permit also by its slot.
  *
- * Rolls back the transaction and rejects with `StaleToken` if the fence has seen a higher token, `ForeignDomain` if the
- * fence belongs to another fencing domain, `UnusableFence` if the table is missing or cannot store every token, or
- * `NoTransaction` if no transaction is open. Driver errors, such as a deadlock, propagate unchanged.
+ * Rejects with `StaleToken` if the fence has seen a higher token, `ForeignDomain` if the fence belongs to another fencing
+ * domain, `UnusableFence` if the table is missing or cannot store every token, or `NoTransaction` if no transaction is
+ * open. Driver errors propagate unchanged. One of them is 55P03, if another transaction keeps a fence locked for
+ * `lock_timeout`, or for 50 s if that is unset.
  *
- * Set `managed` if a query builder or an ORM owns the transaction. A rejection then aborts it instead: every later
- * statement fails until the owner rolls back, fully or to a savepoint. Otherwise, if the caller catches the error and
- * continues, a later write can commit. A rejection within a savepoint also emits a process warning, because the outer
- * transaction is not protected.
+ * An error aborts the transaction, so it cannot commit even if the error is caught. Every later statement fails until
+ * the caller, or the library that owns the transaction, rolls back. Guard in the outermost transaction, because a rollback
+ * to a savepoint undoes the abort. A rejection within a savepoint emits a process warning. `managed` has no effect.
  */
 export function guardPg(client: PgClient, ticket: Claims, options?: FenceOptions & {
     managed?: boolean | undefined;
@@ -86,17 +86,17 @@ export type FenceOptions = {
  * `execute` runs one statement in the open transaction, and returns its rows (objects or arrays), or a result with
  * `rows`. The placeholders are `$1`, `$2` and so on, each once and in that order.
  *
- * Rejects with `NoTransaction` if the statements do not share a transaction. An error aborts the transaction, so it
- * cannot commit even if the error is caught. That requires an `execute` that works and uses the transaction. Guard in the
- * outermost transaction, because a rollback to a savepoint undoes the abort.
+ * Rejects with `NoTransaction` if the statements do not share a transaction. The guard can abort the transaction only if
+ * `execute` works and uses that transaction.
  */
 export function guardPostgres(execute: (sql: string, values: string[]) => PromiseLike<unknown>, ticket: Claims, options?: FenceOptions): Promise<void>;
 
 /**
  * Like `guardPg`, in the transaction that `beginTransaction` opened on this `mysql2` connection.
  *
- * With `managed`, a rejection replaces the transaction with a read-only one, so every later write fails until the owner
- * commits or rolls back. Savepoints do not survive.
+ * A rejection rolls back the transaction, so a later write would commit on its own. Set `managed` if a query builder or
+ * an ORM owns the transaction. A rejection then replaces it with a read-only one, so every later write fails until the
+ * owner commits or rolls back. Savepoints do not survive.
  */
 export function guardMysql(connection: MysqlConnection | {
     promise(): MysqlConnection;
@@ -117,7 +117,7 @@ export type MysqlConnection = {
 };
 
 /**
- * Like `guardPg`, inside `database.transaction(…).immediate(…)` of `better-sqlite3`.
+ * Like `guardMysql`, inside `database.transaction(…).immediate(…)` of `better-sqlite3`.
  *
  * Set `managed` in such a function. A rejection then makes the commit fail. That requires the pragma `foreign_keys`,
  * which the driver enables; if it is off, the transaction is rolled back.
@@ -147,7 +147,7 @@ export type SqliteDatabase = {
 export function schema(database: "postgresql" | "mysql" | "mariadb" | "sqlite", options?: FenceOptions): string;
 
 /**
- * The base class of all fencing errors, none of which is transient. Nothing was written, and the transaction was rolled back.
+ * The base class of all fencing errors, none of which is transient. Nothing was written, and the transaction was aborted or rolled back.
  */
 export abstract class FencingError extends TicketError {
     constructor(message: string, about?: {

@@ -38,6 +38,18 @@ impl Fence {
         fencing::TABLE
     }
 
+    /// Returns the statement that aborts a PostgreSQL transaction.
+    #[staticmethod]
+    fn abort_statement() -> &'static str {
+        fencing::ABORT
+    }
+
+    /// Returns the statement that fails within a PostgreSQL savepoint.
+    #[staticmethod]
+    fn savepoint_probe() -> &'static str {
+        fencing::SAVEPOINT_PROBE
+    }
+
     /// Returns the statement that creates the fence table.
     #[staticmethod]
     fn schema(dialect: &str, table: &str) -> PyResult<String> {

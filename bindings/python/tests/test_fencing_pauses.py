@@ -1,8 +1,8 @@
-"""On PostgreSQL, a guard terminates a paused transaction that it supersedes, and no other."""
+"""On PostgreSQL, a guard waits in arrival order and for a bounded time, and ends no other transaction."""
 
 import time
 import uuid
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from typing import Any
@@ -16,14 +16,12 @@ from ticketing import fencing
 
 pytestmark = pytest.mark.parametrize("bare", ["postgresql"], indirect=True)
 
-GRACE_SECS = 10
-#: Both halves of this token are negative as PostgreSQL integers, and its successor changes the upper half.
-LARGE = 2**63 + 2**32 - 1
+PAGE = "docs/reference/fence-table.md"
 
 
 @contextmanager
 def background(database: Database) -> Iterator[ThreadPoolExecutor]:
-    """Runs guards concurrently, so that their 10 s overlap. A guard that still waits at the end is terminated."""
+    """Runs guards concurrently. A guard that still waits at the end is terminated, so that a failed test does not hang."""
     with ThreadPoolExecutor(20) as pool:
         try:
             yield pool
@@ -32,155 +30,179 @@ def background(database: Database) -> Iterator[ThreadPoolExecutor]:
             database.run(f"SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE {others}")
 
 
-def guard(connection: Any, claims: Any) -> Any:
-    fencing.guard(connection, claims)
+def connect(database: Database, lock_timeout: str) -> Any:
+    connection = database.connect()
+    connection.execute(f"SET lock_timeout = '{lock_timeout}'")
+    connection.commit()
     return connection
 
 
-def assert_terminated(connection: Any) -> None:
-    with pytest.raises(psycopg.Error):
-        connection.commit()
-    assert connection.broken
+def guard(connection: Any, claims: Any, table: str = "ticketing_fence") -> Any:
+    fencing.guard(connection, claims, table=table)
+    return connection
 
 
-def test_successor_terminates_a_paused_holder(database: Database) -> None:
-    cases = [
-        (FakeTicket(7, "idle"), FakeTicket(8, "idle")),
-        (FakeTicket(7, "unread"), FakeTicket(8, "unread")),
-        (FakeTicket(LARGE, "large"), FakeTicket(LARGE + 1, "large")),
-        ([FakeTicket(7, "m 1"), FakeTicket(99, "m 2")], [FakeTicket(9, "m 0"), FakeTicket(9, "m 1")]),
-        (Holder("readers", 11, 10, 1, READER).claim(), FakeTicket(12, "readers")),
-        (Holder("permits", 11, 10, 1, PERMIT).claim(), Holder("permits", 12, 10, 1, PERMIT).claim()),
-    ]
-    paused = [guard(database.connect(), claims) for claims, _ in cases]
-    # The backend blocks while it sends this, so it is never idle.
-    paused[1].pgconn.send_query(b"SELECT repeat('x', 1000) FROM generate_series(1, 1000000)")
-
-    def succeed(claims: Any) -> float:
-        connection, start = database.connect(), time.monotonic()
-        connection.execute("SET lock_timeout = '1s'")
-        guard(connection, claims)
-        assert connection.execute("SHOW lock_timeout").fetchone() == ("1s",)
-        connection.commit()
-        return time.monotonic() - start
-
-    with background(database) as pool:
-        assert min(pool.map(succeed, [claims for _, claims in cases], timeout=TIMEOUT)) >= GRACE_SECS
-        for connection in paused[:1] + paused[2:]:
-            assert_terminated(connection)
-
-
-def test_slow_transaction_that_is_not_superseded_survives(database: Database) -> None:
-    cases = [
-        (FakeTicket(7, "same"), FakeTicket(7, "same")),
-        (FakeTicket(8, "stale"), FakeTicket(7, "stale")),
-        (FakeTicket(LARGE + 1, "large"), FakeTicket(LARGE, "large")),
-        ([FakeTicket(3, "m 1"), FakeTicket(9, "m 2")], FakeTicket(8, "m 2")),
-        (Holder("readers", 10, 10, 0, READER).claim(), Holder("readers", 11, 10, 1, READER).claim()),
-        (Holder("permits", 10, 10, 0, PERMIT).claim(), Holder("permits", 11, 10, 1, PERMIT).claim()),
-        (Holder("bare", 12, 10, 2, READER).claim(), FakeTicket(11, "bare")),
-        (FakeTicket(9, "twice"), FakeTicket(8, "twice")),
-    ]
-    slow = [database.connect() for _ in cases]
-    guard(slow[-1], FakeTicket(7, "twice"))
-    for connection, (claims, _) in zip(slow, cases, strict=True):
-        guard(connection, claims)
-
-    with background(database) as pool:
-        waiters = [pool.submit(guard, database.connect(), claims) for _, claims in cases]
-        wait_for_blocked(database, len(cases))
-        # This termination shows that the other guards have waited long enough.
-        guard(database.connect(), FakeTicket(1, "clock"))
-        pool.submit(guard, database.connect(), FakeTicket(2, "clock")).result(TIMEOUT)
-        assert not any(waiter.done() for waiter in waiters)
-        for connection in slow:
-            connection.commit()
-        assert [isinstance(it.exception(TIMEOUT), fencing.StaleToken) for it in waiters] == [0, 1, 1, 1, 0, 0, 0, 1]
-        assert all(waiters[index].result() for index in (0, 4, 5, 6))
+def guard_by_hand(connection: Any, ticket: FakeTicket, table: str = "ticketing_fence") -> Any:
+    upsert = block(PAGE, "sql", "pg_advisory_xact_lock").replace("ticketing_fence", table)
+    upsert = upsert.replace(":key", f"'{ticket.key}'").replace(":domain", f"'{ticket.domain}'")
+    if int(connection.execute(upsert.replace(":token", str(ticket.token))).fetchone()[1]) != ticket.token:
+        raise ValueError("stale token")
+    return connection
 
 
 @pytest.mark.parametrize(("setting", "limit_secs"), [("0", 50), ("1s", 1)])
-def test_wait_behind_a_paused_share_is_bounded(database: Database, setting: str, limit_secs: int) -> None:
-    paused, peer = guard(database.connect(), Holder("readers", 10, 10, 0, READER).claim()), database.connect()
-    peer.execute(f"SET lock_timeout = '{setting}'")
+def test_every_wait_times_out_and_ends_no_transaction(database: Database, setting: str, limit_secs: int) -> None:
+    successor = FakeTicket(20)
+    cases: list[tuple[Callable[[Any, str], object], object]] = [
+        (lambda db, table: guard(db, FakeTicket(7), table), successor),
+        (lambda db, table: guard(db, FakeTicket(7), table), [FakeTicket(20, "free"), successor]),
+        (lambda db, table: guard(db, FakeTicket(7), table), FakeTicket(20, domain=OTHER)),
+        (lambda db, table: guard(db, Holder("a", 10, 10, 0, READER).claim(), table), Holder("a", 11, 10, 1, READER).claim()),
+        (lambda db, table: guard(db, Holder("a", 11, 10, 1, PERMIT).claim(), table), Holder("a", 12, 10, 1, PERMIT).claim()),
+        (lambda db, table: guard_by_hand(db, FakeTicket(7), table), successor),
+        # Like a guard of 0.8.0, these do not take the advisory lock.
+        (lambda db, table: db.execute(f"UPDATE {table} SET token = 7"), successor),
+        (lambda db, table: db.execute(f"DELETE FROM {table}"), successor),
+        (lambda db, table: db.execute(f"LOCK TABLE {table} IN EXCLUSIVE MODE"), successor),
+        (lambda db, table: db.execute(f"LOCK TABLE {table}"), successor),
+    ]
+    holders = {f"fence_{index}": database.connect() for index in range(len(cases))}
+    for (table, holder), (hold, _) in zip(holders.items(), cases, strict=True):
+        database.run(fencing.schema("postgresql", table=table), f"INSERT INTO {table} VALUES ('seat:12', '{DOMAIN}', 1)")
+        hold(holder, table)
+
+    def wait(table: str, claims: object) -> float:
+        connection, start = connect(database, setting), time.monotonic()
+        with pytest.raises(psycopg.errors.LockNotAvailable):
+            guard(connection, claims, table)
+        return time.monotonic() - start
+
     with background(database) as pool:
-        start = time.monotonic()
-        waiter = pool.submit(guard, peer, Holder("readers", 11, 10, 1, READER).claim())
-        with pytest.raises(psycopg.errors.LockNotAvailable, match=f"process {paused.info.backend_pid},"):
-            waiter.result(limit_secs + TIMEOUT)
-        assert time.monotonic() - start >= limit_secs
-        paused.commit()
+        assert min(pool.map(wait, holders, [claims for _, claims in cases], timeout=limit_secs + TIMEOUT)) >= limit_secs
+        for holder in holders.values():
+            assert holder.execute("SELECT 1").fetchone() == (1,)
 
 
-def test_guard_that_cannot_terminate_names_the_process(database: Database) -> None:
-    role = f"shop_{uuid.uuid4().hex}"
-    database.run(f"CREATE ROLE {role}", f"GRANT ALL ON ticketing_fence TO {role}")
-    superuser, foreign = guard(database.connect(), FakeTicket(7, "a")), guard(database.connect(), FakeTicket(7, "b", OTHER))
-    by_hand = database.connect()
-    upsert = block("docs/reference/fence-table.md", "sql", "pg_advisory_xact_lock")
-    by_hand.execute(upsert.replace(":key", "'c'").replace(":domain", f"'{DOMAIN}'").replace(":token", "7"))
+@pytest.mark.parametrize(
+    ("statement", "inside", "after"),
+    [("SELECT", "0", "0"), ("SET LOCAL lock_timeout = '3s'", "3s", "0"), ("SET lock_timeout = '50s'", "50s", "50s")],
+)
+def test_settings_are_left_as_they_were(database: Database, statement: str, inside: str, after: str) -> None:
+    connection, settings = database.connect(), "SELECT name, setting FROM pg_settings"
+    # PostgreSQL switches to a generic plan once psycopg has prepared a statement and run it five times.
+    for _ in range(12):
+        connection.execute(statement)
+        before = connection.execute(settings).fetchall()
+        guard(guard(connection, FakeTicket(1, "a")), FakeTicket(1, "b"))
+        assert connection.execute(settings).fetchall() == before
+        assert connection.execute("SHOW lock_timeout").fetchone() == (inside,)
+        connection.commit()
+        assert connection.execute("SHOW lock_timeout").fetchone() == (after,)
 
-    def succeed(key: str) -> None:
-        connection = database.connect()
-        if key == "a":
-            connection.execute(f"SET ROLE {role}")
-        fencing.guard_postgres(lambda sql, values: connection.execute(sql, values).fetchall(), FakeTicket(8, key), placeholder="%s")
 
+def test_successive_holders_pass_in_arrival_order(database: Database) -> None:
+    guards = [guard, guard_by_hand, lambda db, ticket: guard(db, ticket, "public.ticketing_fence")]
+    guard(database.connect(), FakeTicket(1)).commit()
+    first = guard(database.connect(), FakeTicket(1))
     with background(database) as pool:
-        waiters = [pool.submit(succeed, key) for key in "abc"]
-        for waiter, holder, remedy in zip(waiters, (superuser, foreign, by_hand), ("pg_signal_backend", "unknown", "unknown"), strict=True):
-            with pytest.raises(psycopg.errors.LockNotAvailable, match=f"process {holder.info.backend_pid} .*{remedy}"):
-                waiter.result(TIMEOUT)
-            holder.commit()
+        waiters = []
+        for token in range(2, 14):
+            waiters.append(pool.submit(lambda it: guards[it % 3](database.connect(), FakeTicket(it)).commit(), token))
+            wait_for_blocked(database, len(waiters))
+        assert database.query("SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND wait_event = 'advisory'") == (12,)
+        assert database.connect().execute(block(PAGE, "sql", "pg_blocking_pids")).fetchall()[0][0] == first.info.backend_pid
+        first.commit()
+        # In any other order, one of them would be stale.
+        assert [waiter.exception(TIMEOUT) for waiter in waiters] == [None] * 12
+
+
+@pytest.mark.parametrize("statement", ["DELETE FROM ticketing_fence", "LOCK TABLE ticketing_fence", None])
+def test_documented_query_finds_the_blocker(database: Database, statement: str | None) -> None:
+    blocker = guard(database.connect(), FakeTicket(7))
+    if statement is not None:
+        blocker.commit()
+        blocker.execute(statement)
+    with background(database) as pool:
+        pool.submit(guard, database.connect(), FakeTicket(8))
+        wait_for_blocked(database, 1)
+        rows = database.connect().execute(block(PAGE, "sql", "pg_blocking_pids")).fetchall()
+        assert [pid for pid, *_ in rows] == [blocker.info.backend_pid]
+
+
+def test_two_tables_do_not_block_each_other(database: Database) -> None:
+    database.run("CREATE SCHEMA tenant", *(fencing.schema("postgresql", table=it) for it in ("other", "tenant.ticketing_fence")))
+    connection = connect(database, "1ms")
+    # The prepared statement must follow the search path.
+    for _ in range(12):
+        guard(connection, FakeTicket(1)).commit()
+    guard(database.connect(), FakeTicket(1))
+    guard(connection, FakeTicket(1), "other")
+    connection.execute("SET LOCAL search_path = tenant")
+    guard(connection, FakeTicket(1)).commit()
+    with pytest.raises(psycopg.errors.LockNotAvailable):
+        guard(connection, FakeTicket(1))
+
+
+def test_keys_with_an_equal_short_hash_do_not_block_each_other(database: Database) -> None:
+    keys = "SELECT 'order:' || n FROM generate_series(1, 400000) n"
+    pair = database.query(f"SELECT min(key), max(key) FROM ({keys}) AS keys (key) GROUP BY hashtext(key) HAVING count(*) > 1")
+    holder = guard(database.connect(), FakeTicket(7, pair[0]))
+    guard(connect(database, "1ms"), FakeTicket(8, pair[1])).commit()
+    holder.commit()
+    assert database.query("SELECT count(*) FROM ticketing_fence") == (2,)
 
 
 def test_pgbouncer_sees_no_session_state(database: Database) -> None:
-    def connect() -> Any:
+    def pooled() -> Any:
         url = f"postgresql://test@127.0.0.1:{port('pgbouncer')}/{database.location}"
         database.connections.append(psycopg.connect(url, prepare_threshold=None))
         return database.connections[-1]
 
-    paused, bystander = guard(connect(), FakeTicket(7)), guard(connect(), FakeTicket(1, "other"))
+    holder = guard(pooled(), FakeTicket(7))
     with background(database) as pool:
-        pool.submit(guard, connect(), FakeTicket(8)).result(TIMEOUT).commit()
-        assert_terminated(paused)
-        bystander.commit()
+        waiter = pool.submit(guard, pooled(), FakeTicket(8))
+        wait_for_blocked(database, 1)
+        holder.commit()
+        waiter.result(TIMEOUT).commit()
         # These transactions are open together, so they cover both server connections.
-        for connection in (connect(), connect()):
-            state = "SELECT current_setting('lock_timeout'), coalesce(current_setting('ticketing.claims', true), '')"
-            assert connection.execute(state).fetchone() == ("0", "")
+        for connection in (pooled(), pooled()):
+            assert connection.execute("SHOW lock_timeout").fetchone() == ("0",)
         assert database.query("SELECT count(*) FROM pg_locks JOIN pg_database ON database = oid WHERE locktype = 'advisory' AND datname = current_database()") == (0,)
 
 
-@pytest.mark.parametrize("keys", [1, 256])
-def test_only_contention_adds_statements(database: Database, keys: int) -> None:
-    def count_statements(connection: Any, token: int) -> int:
-        statements = []
+def test_guard_needs_two_constant_statements(database: Database) -> None:
+    def statements(connection: Any, token: int, keys: int) -> list[str]:
+        executed = []
 
         def execute(sql: str, values: Any) -> Any:
-            statements.append(sql)
+            executed.append(sql)
             return connection.execute(sql, values).fetchall()
 
         fencing.guard_postgres(execute, [FakeTicket(token, f"seat:{it}") for it in range(keys)], placeholder="%s")
-        return len(statements)
+        return executed
 
     first = database.connect()
-    assert count_statements(first, 7) == 2
+    uncontended = statements(first, 7, 1)
+    assert len(uncontended) == 2
     with background(database) as pool:
-        waiter = pool.submit(count_statements, database.connect(), 8)
+        waiter = pool.submit(statements, database.connect(), 8, 256)
         wait_for_blocked(database, 1)
         first.commit()
-        # One of them is the probe that follows `fetchall` on a statement without a result.
-        assert waiter.result(TIMEOUT) == 5
+        assert waiter.result(TIMEOUT) == uncontended
 
 
-def test_successive_holders_pass_in_arrival_order(database: Database) -> None:
-    first = guard(database.connect(), FakeTicket(1))
+def test_guard_needs_neither_plpgsql_nor_a_privilege(database: Database) -> None:
+    role = f"shop_{uuid.uuid4().hex}"
+    database.run("DROP EXTENSION plpgsql", f"CREATE ROLE {role}", f"GRANT SELECT, INSERT, UPDATE ON ticketing_fence TO {role}")
+    holder, connection = guard(database.connect(), FakeTicket(8)), database.connect()
+    connection.execute(f"SET ROLE {role}")
+
+    def execute(sql: str, values: Any) -> Any:
+        return connection.execute(sql, values).fetchall()
+
     with background(database) as pool:
-        waiters = []
-        for token in range(2, 7):
-            waiters.append(pool.submit(lambda it: guard(database.connect(), FakeTicket(it)).commit(), token))
-            wait_for_blocked(database, len(waiters))
-        first.commit()
-        # In any other order, one of them would be stale.
-        assert [waiter.exception(TIMEOUT) for waiter in waiters] == [None] * 5
+        stale = pool.submit(fencing.guard_postgres, execute, FakeTicket(7), placeholder="%s")
+        wait_for_blocked(database, 1)
+        holder.commit()
+        assert isinstance(stale.exception(TIMEOUT), fencing.StaleToken)
+        assert connection.info.transaction_status == psycopg.pq.TransactionStatus.INERROR

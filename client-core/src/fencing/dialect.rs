@@ -83,12 +83,21 @@ impl Table {
         self.0.split_once('.').map_or((None, &self.0), |(schema, name)| (Some(schema), name))
     }
 
-    /// Replaces the default table name in `sql`. A quoted occurrence names the advisory lock, and stays, so
-    /// that all spellings of one table share a queue.
+    /// Replaces the default table name in `sql`, also inside quotes.
     pub(super) fn substitute(&self, sql: &str) -> String {
-        sql.replace(&format!(" {TABLE}"), &format!(" {}", self.0))
+        sql.replace(TABLE, &self.0)
     }
 }
+
+/// The PostgreSQL call that sets an unset `lock_timeout` to 50 s, which is InnoDB's default. The extra millisecond
+/// marks the value as a guard's. The upsert can therefore restore the setting without a saved copy, which concurrent
+/// guards on one connection would overwrite.
+macro_rules! bound_lock_waits {
+    () => {
+        "set_config('lock_timeout', coalesce(nullif(current_setting('lock_timeout'), '0'), '50001ms'), true)"
+    };
+}
+pub(super) use bound_lock_waits;
 
 /// The storage type that [`Sql::inspect`] returns if it detects a read-only transaction.
 pub(super) const READ_ONLY: &str = "read-only";
@@ -117,7 +126,9 @@ CREATE TABLE ticketing_fence (
     domain   text NOT NULL,
     token    numeric(20, 0) NOT NULL
 )",
-    inspect: "\
+    // This statement must already bound the waits, because the upsert locks the table before it executes anything.
+    inspect: concat!(
+        "\
 SELECT CASE current_setting('transaction_read_only') WHEN 'on' THEN 'read-only' ELSE
        (WITH RECURSIVE part (id) AS (SELECT CAST(to_regclass(CAST(:table AS text)) AS oid)
                                      UNION ALL SELECT inhrelid FROM pg_inherits JOIN part ON inhparent = id)
@@ -129,7 +140,10 @@ SELECT CASE current_setting('transaction_read_only') WHEN 'on' THEN 'read-only' 
           FROM pg_attribute LEFT JOIN pg_index ON indrelid = attrelid AND indisprimary AND attnum = ANY (indkey)
          WHERE attrelid = to_regclass(CAST(:table AS text)) AND NOT attisdropped
            AND (attname IN ('lock_key', 'domain', 'token') OR indrelid IS NOT NULL)) AS columns,
-       CASE WHEN NOT pg_is_in_recovery() THEN CAST(txid_current() AS text) END AS tx",
+       CASE WHEN NOT pg_is_in_recovery() THEN CAST(txid_current() AS text) END AS tx
+  FROM ",
+        bound_lock_waits!()
+    ),
     qualify: ("CAST(:table AS text)", "CAST(:schema AS text) || '.' || CAST(:table AS text)"),
     // Permanent. A crash truncates an unlogged table or partition (`u`), and a temporary one (`t`) is per session.
     storage: "p",

@@ -27,13 +27,13 @@
 //! table. See docs/concepts/fencing.md for the rule and its rationale.
 
 // The rule, without I/O. Bindings reach it through `bridge::fencing`.
+pub(crate) mod batch;
 pub(crate) mod claims;
 pub(crate) mod dialect;
 pub(crate) mod rejection;
 pub(crate) mod rule;
 pub(crate) mod statement;
 
-mod batch;
 mod mariadb;
 mod snapshot;
 

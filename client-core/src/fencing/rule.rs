@@ -61,10 +61,7 @@ enum Task {
     Inspect,
 
     // PostgreSQL.
-    Batch {
-        has_waited: bool,
-    },
-    Wait,
+    Batch,
 
     // MySQL, MariaDB and SQLite.
     Detect,
@@ -105,7 +102,7 @@ impl Fence {
         // comes first. The others need it last. In MySQL a plain read establishes the transaction's snapshot, and
         // in SQLite a transaction that has already read cannot wait for another writer.
         let tasks = match dialect {
-            Dialect::Postgres => [Task::Inspect, Task::Batch { has_waited: false }].into(),
+            Dialect::Postgres => [Task::Inspect, Task::Batch].into(),
             Dialect::MySql => [Task::Detect, Task::Inspect].into(),
             Dialect::Sqlite => {
                 let probe = in_transaction.is_none().then_some(Task::Begin);
@@ -131,8 +128,7 @@ impl Fence {
                 (Some(_), _) => self.statement(&sql.inspect.replace(sql.qualify.0, sql.qualify.1), 0, true),
                 (None, _) => self.statement(sql.inspect, 0, true),
             },
-            Task::Batch { .. } => batch::upsert(&self.table, &self.locks, self.placeholder),
-            Task::Wait => self.statement(batch::WAIT, 0, false),
+            Task::Batch => batch::upsert(&self.table, &self.locks, self.placeholder),
             Task::Detect => self.statement(mariadb::DETECT, 0, true),
             Task::LockRows { timeout_secs } => {
                 mariadb::lock_rows(&self.table, &self.locks, timeout_secs, self.snapshot, self.placeholder)
@@ -175,14 +171,10 @@ impl Fence {
                 self.check_table(row)
             }
             // A pool or a connection in autocommit mode runs each statement in its own transaction.
-            Task::Batch { .. } if column(row, 2) != self.transaction.as_deref() => {
+            Task::Batch if column(row, 2) != self.transaction.as_deref() => {
                 Err(self.reject(0, Reason::NoTransaction))
             }
-            Task::Batch { has_waited: false } if column(row, 0).is_some() => {
-                self.tasks.extend([Task::Wait, Task::Batch { has_waited: true }]);
-                Ok(())
-            }
-            Task::Batch { .. } => {
+            Task::Batch => {
                 let stored = batch::parse(column(row, 1).unwrap_or_default());
                 self.locks.iter().enumerate().try_for_each(|(index, lock)| {
                     self.check_row(index, stored.get(&lock.row).map_or(&[], Vec::as_slice))
@@ -200,8 +192,7 @@ impl Fence {
                 result => result,
             },
             Task::Begin => Err(self.reject(0, Reason::NoTransaction)),
-            Task::Wait
-            | Task::LockRows { .. }
+            Task::LockRows { .. }
             | Task::Upsert(_)
             | Task::Count(_)
             | Task::Savepoint

@@ -234,20 +234,25 @@ func TestNewestOfConcurrentWritersWins(t *testing.T) {
 	})
 }
 
-func TestSuccessorTerminatesPausedHolderOnPostgreSQL(t *testing.T) {
+func TestGuardTimesOutBehindPausedHolderOnPostgreSQL(t *testing.T) {
 	for _, driver := range []string{"pgx", "postgres"} {
 		t.Run(driver, func(t *testing.T) {
-			t.Parallel()
 			db := createDatabase(t, driver)
-			paused := db.begin()
+			paused, successor := db.begin(), db.begin()
 			if err := db.fence.Guard(t.Context(), paused, grant("seat", 7)); err != nil {
 				t.Fatal(err)
 			}
-			db.mustSell("successor", grant("seat", 8))
-			if paused.Commit() == nil {
-				t.Fatal("the paused holder committed")
+			if _, err := successor.Exec("SET LOCAL lock_timeout = '100ms'"); err != nil {
+				t.Fatal(err)
 			}
-			db.expectBuyer("successor")
+			err := db.fence.Guard(t.Context(), successor, grant("seat", 8))
+			var driverErr interface{ SQLState() string }
+			if !errors.As(err, &driverErr) || driverErr.SQLState() != "55P03" {
+				t.Fatalf("got %v, want a lock timeout", err)
+			}
+			if err := paused.Commit(); err != nil {
+				t.Fatal(err)
+			}
 		})
 	}
 }

@@ -28,21 +28,7 @@ func TestNativePgxTransaction(t *testing.T) {
 				})
 				return errors.Join(guardErr, err)
 			}
-			// A guard that has to wait runs a statement without a result.
-			earlier, sold := db.begin(), make(chan error, 1)
-			if err := db.fence.Guard(ctx, earlier, grant("seat", 7)); err != nil {
-				t.Fatal(err)
-			}
-			go func() {
-				sold <- sell(fencing.Fence{Dialect: fencing.PostgreSQL, Table: "public.ticketing_fence"}, "buyer", 9)
-			}()
-			const blocked = "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND pg_blocking_pids(pid) <> '{}'"
-			for count := 0; count == 0 && len(sold) == 0; {
-				if err := db.QueryRow(blocked).Scan(&count); err != nil {
-					t.Fatal(err)
-				}
-			}
-			if err := errors.Join(earlier.Commit(), <-sold); err != nil {
+			if err := sell(fencing.Fence{Dialect: fencing.PostgreSQL, Table: "public.ticketing_fence"}, "buyer", 9); err != nil {
 				t.Fatal(err)
 			}
 			rejection(t, sell(db.fence, "too late", 8), fencing.ErrStaleToken)

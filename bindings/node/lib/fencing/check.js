@@ -52,6 +52,12 @@ const { ForeignDomain, NoTransaction, StaleToken, UnusableFence } = require('./e
 // Documented in `src/fencing.rs`.
 const { Fence } = /** @type {any} */ (require('../native.js'));
 
+/** @type {string} Always fails, which makes PostgreSQL reject every later statement in the transaction. */
+const ABORT = Fence.abortStatement();
+
+/** @type {string} Fails within a PostgreSQL savepoint. */
+const SAVEPOINT_PROBE = Fence.savepointProbe();
+
 /** @type {Set<string>} The option names that have caused a warning. */
 const unknownOptions = new Set();
 const MAX_UNKNOWN_OPTIONS = 100;
@@ -177,4 +183,4 @@ function locksOf(claim) {
   });
 }
 
-module.exports = { Check, schema };
+module.exports = { ABORT, Check, SAVEPOINT_PROBE, schema };

@@ -1,6 +1,6 @@
 'use strict';
 
-// Errors that reject a write. They are thrown before the write, and the transaction is rolled back.
+// Errors that reject a write. They are thrown before the write, and the transaction is aborted or rolled back.
 
 const { TicketError } = require('../errors.js');
 
@@ -11,7 +11,7 @@ const { TicketError } = require('../errors.js');
  */
 
 /**
- * The base class of all fencing errors, none of which is transient. Nothing was written, and the transaction was rolled back.
+ * The base class of all fencing errors, none of which is transient. Nothing was written, and the transaction was aborted or rolled back.
  *
  * @abstract
  */

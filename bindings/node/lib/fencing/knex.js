@@ -1,6 +1,6 @@
 'use strict';
 
-// For a guard without `managed`. Knex does not notice that its transaction was rolled back, so its later writes would
+// For a MySQL or SQLite guard without `managed`. Knex does not notice that its transaction was rolled back, so its later writes would
 // autocommit.
 //
 // A connection does not show whether Knex owns its transaction, because Knex clears `__knexTxId` when a nested
@@ -45,7 +45,7 @@ function failKnexTransaction(connection, method, rejection, beforeEnd) {
   const original = connection[method];
   connection[method] = (/** @type {any[]} */ ...args) => {
     if (mayBeInTransaction()) {
-      const sql = String(args[0].text ?? args[0].sql ?? args[0]);
+      const sql = String(args[0].sql ?? args[0]);
       if (BEGIN.test(sql) || END.test(sql)) {
         connection[method] = original;
         intercepted.delete(connection);

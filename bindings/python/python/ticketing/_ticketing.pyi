@@ -105,6 +105,11 @@ class Fence:
         Each of `locks` is a key, a decimal token and a domain. Each of `grants` is JSON text.
         """
     @staticmethod
+    def abort_statement() -> str:
+        """
+        Returns the statement that aborts a PostgreSQL transaction.
+        """
+    @staticmethod
     def default_table() -> str:
         """
         Returns the default name of the fence table.
@@ -124,6 +129,11 @@ class Fence:
     def rejection(self, /) -> tuple[str, str, str, int, int | None, tuple[str, str] | None] | None:
         """
         Returns the reason if the fence rejected the write.
+        """
+    @staticmethod
+    def savepoint_probe() -> str:
+        """
+        Returns the statement that fails within a PostgreSQL savepoint.
         """
     @staticmethod
     def schema(dialect: str, table: str) -> str:

@@ -32,8 +32,8 @@ fn usable_table(dialect: Dialect, transaction: Option<&str>) -> Response {
     row(dialect.sql().storage, dialect.sql().columns[0], transaction)
 }
 
-fn batch(busy: Option<&str>, stored: &serde_json::Value, transaction: Option<&str>) -> Response {
-    Response::Row([busy, Some(&stored.to_string()), transaction].map(|it| it.map(str::to_owned)).into())
+fn batch(stored: &serde_json::Value, transaction: Option<&str>) -> Response {
+    row("0", &stored.to_string(), transaction)
 }
 
 fn verdict(dialect: Dialect, responses: impl IntoIterator<Item = Response>) -> &'static str {
@@ -72,7 +72,7 @@ fn simulate(mut fence: Fence, table: &mut HashMap<String, u64>) -> (Vec<String>,
                 let key = claim["key"].as_str().unwrap();
                 (key, json!([claim["domain"], upsert(key, claim["token"].as_u64().unwrap()).to_string()]))
             });
-            batch(None, &stored.collect(), None)
+            batch(&stored.collect(), None)
         } else if let Some(name) = value("table") {
             order.push(name.to_owned());
             usable_table(fence.dialect, None)
@@ -185,7 +185,7 @@ fn autocommit_is_detected_if_the_driver_cannot_report_it_in_advance() {
     assert_eq!(verdict(Dialect::MySql, [Response::Done { in_transaction: Some(false) }]), "no_transaction");
     for (second, expected) in [("1000", "accept"), ("1001", "no_transaction")] {
         let table = usable_table(Dialect::Postgres, Some("1000"));
-        let stored = batch(None, &json!({ "a": [DOMAIN.to_string(), "7"] }), Some(second));
+        let stored = batch(&json!({ "a": [DOMAIN.to_string(), "7"] }), Some(second));
         assert_eq!(verdict(Dialect::Postgres, [table, stored]), expected);
     }
 }
@@ -217,16 +217,15 @@ fn transaction_is_probed_unless_it_is_known_to_be_open() {
 }
 
 #[test]
-fn contended_batch_waits_once_and_passes_only_with_every_row() {
-    let (table, busy) = (usable_table(Dialect::Postgres, None), batch(Some("1"), &json!(null), None));
-    for (last, expected) in [
-        (batch(None, &json!({ "a": [DOMAIN.to_string(), "7"] }), None), "accept"),
-        (batch(None, &json!({ "A": [DOMAIN.to_string(), "7"] }), None), "unusable_fence"),
-        (busy.clone(), "unusable_fence"),
+fn batch_passes_only_with_every_row() {
+    for (response, expected) in [
+        (batch(&json!({ "a": [DOMAIN.to_string(), "7"] }), None), "accept"),
+        (batch(&json!({ "A": [DOMAIN.to_string(), "7"] }), None), "unusable_fence"),
+        (batch(&json!(null), None), "unusable_fence"),
+        (Response::Failed, "fail"),
     ] {
-        assert_eq!(verdict(Dialect::Postgres, [table.clone(), busy.clone(), DONE, last]), expected);
+        assert_eq!(verdict(Dialect::Postgres, [usable_table(Dialect::Postgres, None), response]), expected);
     }
-    assert_eq!(verdict(Dialect::Postgres, [table, busy, Response::Failed]), "fail");
 }
 
 #[test]

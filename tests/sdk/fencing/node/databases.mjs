@@ -27,7 +27,9 @@ async function postgresql(t) {
   const connect = async () => {
     const client = await open(name);
     const run = async (sql) => (await client.query({ text: sql, rowMode: 'array' })).rows;
-    return { raw: client, run, guard: async (ticket, options) => guardPg(client, ticket, options), begin: async () => run('BEGIN'), lock: ' FOR UPDATE' };
+    const guard = async (ticket, options) => guardPg(client, ticket, options);
+    // Only this guard leaves the rollback to its caller.
+    return { raw: client, run, guard, begin: async () => run('BEGIN'), endRejected: async () => run('ROLLBACK'), lock: ' FOR UPDATE' };
   };
   return { name: 'postgresql', connect };
 }
@@ -43,7 +45,7 @@ async function mariadb(t) {
   const connect = async () => {
     const connection = await open(name);
     const run = async (sql) => (await connection.query({ sql, rowsAsArray: true }))[0];
-    return { raw: connection, run, guard: async (ticket, options) => guardMysql(connection, ticket, options), begin: async () => run('BEGIN'), lock: ' FOR UPDATE' };
+    return { raw: connection, run, guard: async (ticket, options) => guardMysql(connection, ticket, options), begin: async () => run('BEGIN'), endRejected() {}, lock: ' FOR UPDATE' };
   };
   return { name: 'mariadb', connect };
 }
@@ -70,7 +72,7 @@ async function sqlite(t) {
         }
       }
     };
-    return { raw: database, run, guard: async (ticket, options) => guardSqlite(database, ticket, options), begin, lock: '' };
+    return { raw: database, run, guard: async (ticket, options) => guardSqlite(database, ticket, options), begin, endRejected() {}, lock: '' };
   };
   return { name: 'sqlite', connect };
 }

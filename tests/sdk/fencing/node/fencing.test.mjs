@@ -42,7 +42,10 @@ function load(name) {
 /** Runs the guard and the write in one transaction. */
 async function sell(connection, ticket, buyer) {
   await connection.begin();
-  await connection.guard(ticket);
+  await connection.guard(ticket).catch(async (error) => {
+    await connection.endRejected();
+    throw error;
+  });
   await connection.run(`UPDATE seats SET buyer = '${buyer}' WHERE id = 12`);
   await connection.run('COMMIT');
 }
@@ -86,6 +89,7 @@ for (const kind of Object.keys(kinds)) {
     await connection.begin();
     await connection.run("UPDATE seats SET buyer = 'too late'");
     await assert.rejects(connection.guard(claim(8n)), StaleToken);
+    if (kind === 'postgresql') await connection.run('COMMIT');
     assert.deepEqual(await state(), ['b', 9n]);
   });
 
@@ -173,6 +177,7 @@ for (const kind of Object.keys(kinds)) {
       await connection.run("UPDATE seats SET buyer = 'unfenced'");
       const error = await connection.guard(claim(1n)).catch((error) => error);
       assert.ok(error instanceof UnusableFence && error.message.endsWith(`\n${schema(kind)}`), error);
+      await connection.endRejected();
       assert.deepEqual(await db.run('SELECT buyer FROM seats'), [['nobody']]);
     };
     await expectRejected();
@@ -365,26 +370,26 @@ for (const driver of ['better-sqlite3', 'minified better-sqlite3']) {
   });
 }
 
-for (const kind of ['postgresql', 'mariadb']) {
-  test(`${kind}: a transaction is managed by default only if an ORM owns it`, async (t) => {
-    const db = await database(t, kind);
-    await db.run(schema(kind));
-    const writeAfterRejection = async (marks) => {
-      const connection = await db.connect();
-      await sell(connection, claim(9n), 'current');
-      // Sequelize and Knex use the callback API of mysql2.
-      Object.assign(kind === 'mariadb' ? connection.raw.connection : connection.raw, marks);
-      await assert.rejects(sell(connection, claim(8n), 'too late'), StaleToken);
-      await connection.run("UPDATE seats SET buyer = 'after the rejection'").finally(() => connection.run('COMMIT'));
-    };
-    await assert.rejects(writeAfterRejection({ uuid: 'an ID' }), /aborted|READ ONLY/);
-    assert.deepEqual(await db.run('SELECT buyer FROM seats'), [['current']]);
-    // These remain on pooled connections, which must stay usable after a manual BEGIN is rejected.
-    for (const marks of [{ uuid: undefined }, { __knexUid: 'an ID' }, { __knexUid: 'an ID', __knexTxId: 'an ID' }]) {
-      await writeAfterRejection(marks);
-    }
-  });
+test('mariadb: a transaction is managed by default only if an ORM owns it', async (t) => {
+  const db = await database(t, 'mariadb');
+  await db.run(schema('mariadb'));
+  const writeAfterRejection = async (marks) => {
+    const connection = await db.connect();
+    await sell(connection, claim(9n), 'current');
+    // Sequelize and Knex use the callback API of mysql2.
+    Object.assign(connection.raw.connection, marks);
+    await assert.rejects(sell(connection, claim(8n), 'too late'), StaleToken);
+    await connection.run("UPDATE seats SET buyer = 'after the rejection'").finally(() => connection.run('COMMIT'));
+  };
+  await assert.rejects(writeAfterRejection({ uuid: 'an ID' }), /READ ONLY/);
+  assert.deepEqual(await db.run('SELECT buyer FROM seats'), [['current']]);
+  // These remain on pooled connections, which must stay usable after a manual BEGIN is rejected.
+  for (const marks of [{ uuid: undefined }, { __knexUid: 'an ID' }, { __knexUid: 'an ID', __knexTxId: 'an ID' }]) {
+    await writeAfterRejection(marks);
+  }
+});
 
+for (const kind of ['postgresql', 'mariadb']) {
   for (const version of ['sequelize', 'minified sequelize']) {
     test(`${kind}: a ${version} transaction writes nothing after a caught rejection`, async (t) => {
       const db = await database(t, kind);
@@ -420,34 +425,6 @@ for (const [version, kind] of ['knex', 'minified knex'].flatMap((version) => Obj
     t.after(() => knex.destroy());
     return { knex, guardStale: async (raw, options) => guard(raw, claim(8n), options), buyer: async () => (await db.run('SELECT buyer FROM seats'))[0][0] };
   };
-
-  test(`${kind}: a ${version} transaction writes nothing after a caught rejection`, async (t) => {
-    const { knex, guardStale, buyer } = await fencedKnex(t);
-    const guard = async (trx) => guardStale(await trx.client.acquireConnection());
-    const write = (trx) => trx('seats').update({ buyer: 'unfenced' });
-    const rejections = [
-      guard,
-      (trx) => trx.transaction(guard),
-      (trx) => trx.transaction(write).then(() => guard(trx)),
-      (trx) => guard(trx).finally(() => assert.rejects(guard(trx), FencingError)),
-      // Knex has a method of this name.
-      async function _query(trx) {
-        await guard(trx);
-      },
-    ];
-    for (const reject of rejections) {
-      await knex.transaction(async (trx) => {
-        await assert.rejects(reject(trx), StaleToken);
-        await assert.rejects(write(trx), { name: 'StaleToken', token: 8n });
-        await assert.rejects(trx.transaction(write), StaleToken);
-        await assert.rejects(write(trx), StaleToken);
-      });
-      await assert.rejects(knex.transaction(reject), StaleToken);
-      assert.equal(await buyer(), 'current');
-    }
-    await knex.transaction((trx) => trx('seats').update({ buyer: 'next' }));
-    assert.equal(await buyer(), 'next');
-  });
 
   test(`${kind}: a ${version} transaction writes nothing after a caught rejection without stack traces`, async (t) => {
     const { knex, guardStale, buyer } = await fencedKnex(t);
@@ -490,6 +467,37 @@ for (const [version, kind] of ['knex', 'minified knex'].flatMap((version) => Obj
     await knex.transaction(recover);
     const codes = mock.calls.map(({ arguments: [{ code }] }) => code);
     assert.deepEqual([await buyer(), codes], kind === 'mariadb' ? ['current', []] : ['outer', ['TICKETING_NESTED_GUARD']]);
+  });
+
+  // The remaining tests concern the rollback without `managed`, which PostgreSQL's guard does not use.
+  if (kind === 'postgresql') continue;
+
+  test(`${kind}: a ${version} transaction writes nothing after a caught rejection`, async (t) => {
+    const { knex, guardStale, buyer } = await fencedKnex(t);
+    const guard = async (trx) => guardStale(await trx.client.acquireConnection());
+    const write = (trx) => trx('seats').update({ buyer: 'unfenced' });
+    const rejections = [
+      guard,
+      (trx) => trx.transaction(guard),
+      (trx) => trx.transaction(write).then(() => guard(trx)),
+      (trx) => guard(trx).finally(() => assert.rejects(guard(trx), FencingError)),
+      // Knex has a method of this name.
+      async function _query(trx) {
+        await guard(trx);
+      },
+    ];
+    for (const reject of rejections) {
+      await knex.transaction(async (trx) => {
+        await assert.rejects(reject(trx), StaleToken);
+        await assert.rejects(write(trx), { name: 'StaleToken', token: 8n });
+        await assert.rejects(trx.transaction(write), StaleToken);
+        await assert.rejects(write(trx), StaleToken);
+      });
+      await assert.rejects(knex.transaction(reject), StaleToken);
+      assert.equal(await buyer(), 'current');
+    }
+    await knex.transaction((trx) => trx('seats').update({ buyer: 'next' }));
+    assert.equal(await buyer(), 'next');
   });
 
   test(`${kind}: a ${version} connection stays usable after a manual transaction is rejected`, async (t) => {
@@ -547,7 +555,27 @@ test('TypeScript programs compile against the driver types', async (t) => {
   execFileSync(process.execPath, ['node_modules/typescript/bin/tsc', ...strict, 'types.mts', 'example.mts'], { cwd: here, stdio: 'inherit' });
 });
 
-test('postgresql: a successor terminates a paused holder, whose process does not crash', async (t) => {
+test('postgresql: a guard times out behind a paused holder, which can still commit', async (t) => {
+  const db = await database(t, 'postgresql');
+  await db.run(schema('postgresql'));
+  const [paused, successor] = [await db.connect(), await db.connect()];
+  await paused.begin();
+  await paused.guard(claim(7n));
+  await successor.run("SET lock_timeout = '100ms'");
+  await assert.rejects(sell(successor, claim(8n), 'successor'), (error) => error instanceof pg.DatabaseError && error.code === '55P03');
+  assert.equal((await paused.raw.query('COMMIT')).command, 'COMMIT');
+});
+
+test('postgresql: concurrent guards on one connection restore lock_timeout', async (t) => {
+  const db = await database(t, 'postgresql');
+  await db.run(schema('postgresql'));
+  const connection = await db.connect();
+  await connection.begin();
+  await Promise.all(['a', 'b'].map((key) => connection.guard(claim(7n, key))));
+  assert.deepEqual(await connection.run('SHOW lock_timeout'), [['0']]);
+});
+
+test('postgresql: a guarded client that loses its connection does not crash the process', async (t) => {
   const db = await database(t, 'postgresql');
   await db.run(schema('postgresql'));
   const { raw } = await db.connect();
@@ -556,25 +584,29 @@ test('postgresql: a successor terminates a paused holder, whose process does not
   for (let round = 0; round < 2; round++) await guardPg(raw, claim(7n));
   assert.equal(raw.listenerCount('error'), 1);
   const ended = new Promise((resolve) => raw.once('end', resolve));
-  await sell(await db.connect(), claim(8n), 'successor');
+  await raw.query("SET idle_in_transaction_session_timeout = '1ms'");
   await ended;
   await assert.rejects(raw.query('COMMIT'), /not queryable/);
 });
 
-test('postgresql: a managed transaction is aborted, and its savepoints survive', async (t) => {
-  const db = await database(t, 'postgresql');
-  await db.run(schema('postgresql'));
-  const connection = await db.connect();
-  await sell(connection, claim(9n), 'current');
-  await connection.run('BEGIN; SAVEPOINT nested');
-  for (const end of ['ROLLBACK TO nested', 'COMMIT']) {
-    await connection.run("UPDATE seats SET buyer = 'before the guard'");
-    await assert.rejects(connection.guard(claim(8n), { managed: true }), StaleToken);
-    await assert.rejects(connection.run("UPDATE seats SET buyer = 'swallowed the error'"), { code: '25P02' });
-    await connection.run(end);
-  }
-  assert.deepEqual(await db.run('SELECT buyer FROM seats'), [['current']]);
-});
+for (const options of [{}, { managed: false }, { managed: true }]) {
+  test(`postgresql: a rejection with ${JSON.stringify(options)} aborts the transaction, and warns in a savepoint`, async (t) => {
+    const db = await database(t, 'postgresql');
+    await db.run(schema('postgresql'));
+    const connection = await db.connect();
+    await sell(connection, claim(9n), 'current');
+    const { mock } = t.mock.method(process, 'emitWarning', () => {});
+    await connection.run('BEGIN; SAVEPOINT nested');
+    for (const end of ['ROLLBACK TO nested; RELEASE nested', 'COMMIT']) {
+      await connection.run("UPDATE seats SET buyer = 'before the guard'");
+      await assert.rejects(connection.guard(claim(8n), options), StaleToken);
+      await assert.rejects(connection.run("UPDATE seats SET buyer = 'swallowed the error'"), { code: '25P02' });
+      await connection.run(end);
+      assert.deepEqual(mock.calls.map(({ arguments: [{ code }] }) => code), ['TICKETING_NESTED_GUARD']);
+    }
+    assert.deepEqual(await db.run('SELECT buyer FROM seats'), [['current']]);
+  });
+}
 
 test('mariadb: a managed transaction rejects writes until its owner ends it', async (t) => {
   const db = await database(t, 'mariadb');

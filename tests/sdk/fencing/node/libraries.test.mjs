@@ -65,14 +65,7 @@ for (const [name, open] of Object.entries(libraries)) {
 
     await assert.rejects(evaluate(snippet), UnusableFence);
     await run(schema('postgresql'));
-    // A guard that has to wait runs a statement without a result.
-    await raw.query('BEGIN');
-    await guardPg(raw, claim(7n));
-    const waiter = evaluate(snippet, { write: (tx) => sell(tx, 'Ada') });
-    const blocked = "SELECT FROM pg_stat_activity WHERE datname = current_database() AND pg_blocking_pids(pid) <> '{}'";
-    while ((await Promise.race([run(blocked), waiter])).length === 0);
-    await raw.query('COMMIT');
-    await waiter;
+    await evaluate(snippet, { write: (tx) => sell(tx, 'Ada') });
     await assert.rejects(evaluate(body, { tx: db }), NoTransaction);
 
     for (const [ticket, expected] of [[claim(8n), StaleToken], [claim(10n, 'f'.repeat(32)), ForeignDomain], [claim(-1n), RangeError]]) {
@@ -84,6 +77,28 @@ for (const [name, open] of Object.entries(libraries)) {
     assert.deepEqual(warnings.calls.filter((call) => call.arguments[0].name === 'TicketWarning'), []);
 
     await assert.rejects(evaluate(snippet, { write: (tx) => guardPg(tx, claim(9n)) }), { name: 'TypeError', message: /use guardPostgres/ });
+  });
+}
+
+/** Each runs `work` with the `pg` client of a transaction that the library owns. */
+const owners = {
+  Drizzle: (client, url, work) => drizzle(client).transaction((tx) => work(client, () => tx.execute(sql`UPDATE seats SET buyer = 'unfenced'`))),
+  async TypeORM(client, url, work) {
+    const db = await new DataSource({ type: 'postgres', url }).initialize();
+    const inTransaction = async (tx) => work(await tx.queryRunner.connect(), () => tx.query("UPDATE seats SET buyer = 'unfenced'"));
+    await db.transaction(inTransaction).finally(() => db.destroy());
+  },
+};
+
+for (const [name, inTransaction] of Object.entries(owners)) {
+  test(`a ${name} transaction writes nothing after guardPg has rejected it`, async (t) => {
+    const { run, connect } = await database(t, 'postgresql');
+    const { raw } = await connect();
+    await inTransaction(raw, `postgresql://test@127.0.0.1:${raw.port}/${raw.database}`, async (client, write) => {
+      await assert.rejects(guardPg(client, claim(9n)), UnusableFence);
+      await assert.rejects(write(), (error) => (error.cause ?? error).code === '25P02');
+    });
+    assert.deepEqual(await run('SELECT buyer FROM seats'), [['nobody']]);
   });
 }
 

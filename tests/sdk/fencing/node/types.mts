@@ -17,7 +17,7 @@ const broker = new TicketBroker({ addrs: 'a:5225' });
 const ticket = await broker.acquire('seat:12');
 await guardPg(client, ticket);
 await guardPg(pooled, ticket.detach(), { table: 'fences' });
-await guardPg(client, JSON.stringify(ticket));
+await guardPg(client, JSON.stringify(ticket), { managed: true });
 await guardPg(client, ticket.detach().toJSON());
 const both = await broker.acquireAll(['seat:12', 'seat:13']);
 await guardPg(client, both);

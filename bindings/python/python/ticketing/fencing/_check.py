@@ -13,7 +13,10 @@ from ._errors import ForeignDomain, NoTransaction, StaleToken, UnusableFence
 TABLE: str = Fence.default_table()
 
 #: Always fails, which makes PostgreSQL reject every later statement in the transaction.
-ABORT = "DO $$ BEGIN RAISE 'ticketing: transaction rejected by the fence'; END $$"
+ABORT: str = Fence.abort_statement()
+
+#: Fails within a PostgreSQL savepoint.
+SAVEPOINT_PROBE: str = Fence.savepoint_probe()
 
 #: The attributes of a shared ticket or grant that the core needs, which are also its JSON fields.
 _SHARE_FIELDS = ("key", "token", "domain", "generation", "slot", "limit")

@@ -3,19 +3,13 @@
 import inspect
 import warnings
 from asyncio import CancelledError
-from collections.abc import Awaitable, Callable, Generator, Sequence
-from contextlib import contextmanager, suppress
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
 from typing import Any, Literal, cast
 
 from .._errors import TicketWarning
-from ._check import ABORT, TABLE, Check, Claims
+from ._check import ABORT, SAVEPOINT_PROBE, TABLE, Check, Claims
 from ._errors import FencingError
-
-#: Fails within a savepoint.
-_SAVEPOINT_PROBE = "SELECT pg_export_snapshot()"
-
-#: Fails in an aborted transaction. It tells a failed statement from a library that cannot fetch an empty result.
-_HEALTH_PROBE = "SELECT 1"
 
 #: Without the key, so that each call site warns once.
 _NESTED_GUARD = (
@@ -45,15 +39,7 @@ def guard_postgres(
     try:
         check = Check("postgresql", placeholder, ticket, table, None)
         for statement in check:
-            if statement.returns_row:
-                check.record(_rows(execute(statement.sql, statement.values)))
-                continue
-            try:
-                execute(statement.sql, statement.values)
-            except Exception as error:
-                with _reraising(error):
-                    execute(_HEALTH_PROBE, ())
-            check.record(())
+            check.record(_rows(execute(statement.sql, statement.values)))
     except Exception as error:
         abort(lambda sql: _rows(execute(sql, ())), isinstance(error, FencingError), stacklevel=3)
         raise
@@ -74,15 +60,7 @@ async def guard_postgres_async(
             result = cast("object", execute(statement.sql, statement.values))
             if not inspect.isawaitable(result):
                 raise TypeError("execute returned no awaitable: use guard_postgres with a blocking library")
-            if statement.returns_row:
-                check.record(_rows(await result))
-                continue
-            try:
-                await result
-            except Exception as error:
-                with _reraising(error):
-                    await execute(_HEALTH_PROBE, ())
-            check.record(())
+            check.record(_rows(await result))
     except (Exception, CancelledError) as error:
         # The caller can catch its own timeout, and a cancellation does not always fail the statement.
         await abort_async(lambda sql: execute(sql, ()), isinstance(error, FencingError))
@@ -93,7 +71,7 @@ def abort(execute: Callable[[str], object], can_probe: bool, stacklevel: int) ->
     """Aborts the transaction, and warns if only a savepoint is affected. After a driver error, any probe would fail."""
     try:
         if can_probe:
-            execute(_SAVEPOINT_PROBE)
+            execute(SAVEPOINT_PROBE)
     except Exception:
         warnings.warn(_NESTED_GUARD, TicketWarning, stacklevel=stacklevel)
     finally:
@@ -104,21 +82,12 @@ def abort(execute: Callable[[str], object], can_probe: bool, stacklevel: int) ->
 async def abort_async(execute: Callable[[str], Awaitable[object]], can_probe: bool) -> None:
     try:
         if can_probe:
-            await execute(_SAVEPOINT_PROBE)
+            await execute(SAVEPOINT_PROBE)
     except Exception:
         warnings.warn(_NESTED_GUARD, TicketWarning, stacklevel=3)
     finally:
         with suppress(Exception):
             await execute(ABORT)
-
-
-@contextmanager
-def _reraising(error: Exception) -> Generator[None]:
-    """Raises `error` in place of any exception of the block."""
-    try:
-        yield
-    except Exception:
-        raise error from error.__cause__
 
 
 def _check_callable(execute: object) -> None:

@@ -284,13 +284,15 @@ async fn postgres_holders_of_one_generation_pass_one_at_a_time() {
 }
 
 #[tokio::test]
-async fn postgres_successor_terminates_a_paused_holder() {
+async fn postgres_guard_times_out_behind_a_paused_holder() {
     let pool = fresh_postgres("paused_rust").await;
     sqlx::raw_sql(fencing::postgres::SCHEMA).execute(&pool).await.unwrap();
-    let guard = async |token| fencing::postgres::guard(pool.begin().await.unwrap(), claim(token)).await;
-    let paused = guard(7).await.unwrap();
-    guard(8).await.unwrap().commit().await.unwrap();
-    paused.commit().await.unwrap_err();
+    let paused = fencing::postgres::guard(pool.begin().await.unwrap(), claim(7)).await.unwrap();
+    let successor = pool.begin_with("BEGIN; SET LOCAL lock_timeout = '100ms'").await.unwrap();
+    let error = fencing::postgres::guard(successor, claim(8)).await.unwrap_err();
+    let FencingError::Database(sqlx::Error::Database(error)) = error else { panic!("{error}") };
+    assert_eq!(error.code().as_deref(), Some("55P03"));
+    paused.commit().await.unwrap();
 }
 
 /// On MySQL 8, a plain read of `information_schema` starts the transaction's snapshot.

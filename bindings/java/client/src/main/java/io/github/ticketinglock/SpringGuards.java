@@ -66,9 +66,7 @@ final class SpringGuards {
 
     private boolean blocks(Connection other, String otherTable) {
         try {
-            // On PostgreSQL, the guard also takes an advisory lock on the key, which all tables share.
-            boolean isPostgres = other.getMetaData().getDatabaseProductName().equals("PostgreSQL");
-            return (isPostgres || table.equals(otherTable))
+            return table.equals(otherTable)
                     && !SpringTransactions.isSame(connection, other)
                     && database(connection).equals(database(other));
         } catch (SQLException closed) {
@@ -77,7 +75,7 @@ final class SpringGuards {
     }
 
     private static List<@Nullable String> database(Connection connection) throws SQLException {
-        return Arrays.asList(connection.getMetaData().getURL(), connection.getCatalog());
+        return Arrays.asList(connection.getMetaData().getURL(), connection.getCatalog(), connection.getSchema());
     }
 
     /** Receives the calls of a {@code TransactionSynchronization}. */

@@ -224,14 +224,17 @@ class FencingTest {
     }
 
     @Test
-    void aSuccessorTerminatesAPausedHolderOnPostgreSql() throws SQLException {
+    void aGuardTimesOutBehindAPausedHolderOnPostgreSql() throws SQLException {
         assumeTrue(driver == Driver.POSTGRESQL);
-        try (Connection paused = connect()) {
+        try (Connection paused = connect();
+                Statement statement = connection.createStatement()) {
             Fencing.guard(paused, List.of(grant("a", 7)));
-            write("successor", grant("a", 8));
-            assertThrows(SQLException.class, paused::commit);
+            statement.execute("SET LOCAL lock_timeout = '100ms'");
+            SQLException error =
+                    assertThrows(SQLException.class, () -> Fencing.guard(connection, List.of(grant("a", 8))));
+            assertEquals("55P03", error.getSQLState());
+            paused.commit();
         }
-        assertEquals(List.of("successor"), query("SELECT buyer FROM seats"));
     }
 
     @Test

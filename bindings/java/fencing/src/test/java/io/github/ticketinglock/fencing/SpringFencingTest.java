@@ -1,9 +1,9 @@
 package io.github.ticketinglock.fencing;
 
-import static org.junit.jupiter.api.Assertions.assertDoesNotThrow;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
+import static org.junit.jupiter.api.Assumptions.assumeTrue;
 import static org.springframework.transaction.TransactionDefinition.PROPAGATION_NESTED;
 import static org.springframework.transaction.TransactionDefinition.PROPAGATION_REQUIRES_NEW;
 
@@ -175,16 +175,10 @@ class SpringFencingTest {
             inner.executeWithoutResult(it -> guard(CURRENT));
             guard(CURRENT);
             inner.executeWithoutResult(it -> guard(List.of(new Grant("b", 9, 1, "0".repeat(32), Duration.ZERO))));
-            Executable otherTable =
-                    () -> inner.executeWithoutResult(it -> jdbc.execute((ConnectionCallback<Void>) connection -> {
-                        Fencing.guard(connection, CURRENT, "other_fence");
-                        return null;
-                    }));
-            if (driver == Driver.POSTGRESQL) {
-                assertThrows(FencingException.class, otherTable, "the tables share an advisory lock");
-            } else {
-                assertDoesNotThrow(otherTable);
-            }
+            inner.executeWithoutResult(it -> jdbc.execute((ConnectionCallback<Void>) connection -> {
+                Fencing.guard(connection, CURRENT, "other_fence");
+                return null;
+            }));
             TransactionSynchronizationManager.registerSynchronization(new TransactionSynchronization() {
                 @Override
                 public void afterCommit() {
@@ -192,6 +186,21 @@ class SpringFencingTest {
                 }
             });
         });
+    }
+
+    @Test
+    void aNewTransactionCanGuardTheFenceOfAnotherSchema() {
+        assumeTrue(driver == Driver.POSTGRESQL);
+        jdbc.execute("CREATE SCHEMA tenant");
+        jdbc.execute(Fencing.schema(driver.database, "tenant.ticketing_fence"));
+        transaction.executeWithoutResult(status -> {
+            guard(CURRENT);
+            template(PROPAGATION_REQUIRES_NEW).executeWithoutResult(inner -> {
+                jdbc.execute("SET LOCAL search_path = tenant");
+                guard(CURRENT);
+            });
+        });
+        assertEquals(1, jdbc.queryForObject("SELECT count(*) FROM tenant.ticketing_fence", int.class));
     }
 
     @Test

@@ -18,6 +18,9 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 
+pub mod json;
+
+pub use crate::fencing::batch::{ABORT, SAVEPOINT_PROBE};
 pub use crate::fencing::claims::{Claim, Claims};
 pub use crate::fencing::dialect::{Dialect, TABLE};
 pub use crate::fencing::rejection::{InvalidInput, Reason, Rejection};
