@@ -6,7 +6,7 @@
  * The required subset of a `pg` `Client` or `PoolClient`. A `Pool` does not work, because it has no transactions.
  *
  * @typedef {{
- *   query(query: { text: string, values: unknown[], rowMode: 'array' }): Promise<{ rows: any[] }>,
+ *   query(query: { text: string, values: unknown[], rowMode: 'array', query_timeout?: number }): Promise<{ rows: any[] }>,
  *   query(text: string): Promise<unknown>,
  * }} PgClient
  */
@@ -43,6 +43,9 @@ const { warn } = require('./lib/warnings.js');
 
 const { FencingError } = errors;
 
+// The longest delay of a timer.
+const MAX_TIMEOUT_MS = 2 ** 31 - 1;
+
 const OTHER_LIBRARIES = 'for another PostgreSQL library, use guardPostgres (see docs/concepts/fencing.md)';
 
 // The client's queries report the error.
@@ -78,9 +81,13 @@ async function guardPg(client, ticket, options = {}) {
   const execute = async (text, values) => {
     try {
       return [(await client.query({ text, values, rowMode: 'array' })).rows[0]];
-    } catch (cause) {
+    } catch (/** @type {any} */ cause) {
       // An ORM's `query` has other arguments or another result. A check of the class would reject wrapped clients.
-      throw cause instanceof TypeError ? new TypeError(`connection must be a pg client: ${OTHER_LIBRARIES}`, { cause }) : cause;
+      if (cause instanceof TypeError) throw new TypeError(`connection must be a pg client: ${OTHER_LIBRARIES}`, { cause });
+      // A statement keeps running after `query_timeout`, and pg drops an abort that times out behind it. The server's own
+      // errors have a code.
+      if (text === ABORT && !cause.code) client.query({ text, values, rowMode: 'array', query_timeout: MAX_TIMEOUT_MS }).catch(() => {});
+      throw cause;
     }
   };
   await guardPostgres(execute, ticket, options);

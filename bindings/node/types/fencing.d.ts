@@ -32,6 +32,7 @@ export type PgClient = {
         text: string;
         values: unknown[];
         rowMode: "array";
+        query_timeout?: number;
     }): Promise<{
         rows: any[];
     }>;

@@ -73,6 +73,8 @@ def test_every_wait_times_out_and_ends_no_transaction(database: Database, settin
 
     def wait(table: str, claims: object) -> float:
         connection, start = connect(database, setting), time.monotonic()
+        # A guard that ignored the setting would fail with another error.
+        connection.execute(f"SET statement_timeout = '{limit_secs + 40}s'")
         with pytest.raises(psycopg.errors.LockNotAvailable):
             guard(connection, claims, table)
         return time.monotonic() - start
@@ -110,23 +112,25 @@ def test_successive_holders_pass_in_arrival_order(database: Database) -> None:
             waiters.append(pool.submit(lambda it: guards[it % 3](database.connect(), FakeTicket(it)).commit(), token))
             wait_for_blocked(database, len(waiters))
         assert database.query("SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND wait_event = 'advisory'") == (12,)
-        assert database.connect().execute(block(PAGE, "sql", "pg_blocking_pids")).fetchall()[0][0] == first.info.backend_pid
         first.commit()
         # In any other order, one of them would be stale.
         assert [waiter.exception(TIMEOUT) for waiter in waiters] == [None] * 12
 
 
-@pytest.mark.parametrize("statement", ["DELETE FROM ticketing_fence", "LOCK TABLE ticketing_fence", None])
+@pytest.mark.parametrize("statement", ["DELETE FROM ticketing_fence", "LOCK TABLE ticketing_fence IN EXCLUSIVE MODE", None])
 def test_documented_query_finds_the_blocker(database: Database, statement: str | None) -> None:
-    blocker = guard(database.connect(), FakeTicket(7))
-    if statement is not None:
-        blocker.commit()
+    guard(database.connect(), FakeTicket(7)).commit()
+    database.connect().execute("SELECT FROM ticketing_fence")
+    blocker, waiter = database.connect(), database.connect()
+    if statement is None:
+        guard(blocker, FakeTicket(7))
+    else:
         blocker.execute(statement)
     with background(database) as pool:
-        pool.submit(guard, database.connect(), FakeTicket(8))
+        pool.submit(guard, waiter, FakeTicket(8))
         wait_for_blocked(database, 1)
         rows = database.connect().execute(block(PAGE, "sql", "pg_blocking_pids")).fetchall()
-        assert [pid for pid, *_ in rows] == [blocker.info.backend_pid]
+        assert [row[:2] for row in rows] == [(blocker.info.backend_pid, []), (waiter.info.backend_pid, [blocker.info.backend_pid])]
 
 
 def test_two_tables_do_not_block_each_other(database: Database) -> None:

@@ -1,7 +1,7 @@
 'use strict';
 
-// For a MySQL or SQLite guard without `managed`. Knex does not notice that its transaction was rolled back, so its later writes would
-// autocommit.
+// For a MySQL or SQLite guard without `managed`. Knex does not notice that its transaction was rolled back, so its later
+// writes would autocommit.
 //
 // A connection does not show whether Knex owns its transaction, because Knex clears `__knexTxId` when a nested
 // transaction ends. Aborting the transaction on a guess would return a manual one to the pool still open. The guard

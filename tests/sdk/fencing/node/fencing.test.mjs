@@ -566,6 +566,20 @@ test('postgresql: a guard times out behind a paused holder, which can still comm
   assert.equal((await paused.raw.query('COMMIT')).command, 'COMMIT');
 });
 
+test('postgresql: a guard that exceeds query_timeout still aborts its transaction', async (t) => {
+  const db = await database(t, 'postgresql');
+  await db.run(schema('postgresql'));
+  const [holder, late] = [await db.connect(), await db.connect()];
+  await holder.begin();
+  await holder.guard(claim(9n));
+  await late.begin();
+  // The default of the client would also apply to this test's own statements.
+  const withTimeout = { query: (query) => late.raw.query({ query_timeout: 1000, ...query }) };
+  await assert.rejects(guardPg(withTimeout, claim(8n)), /Query read timeout/);
+  await holder.run('COMMIT');
+  await assert.rejects(late.run("UPDATE seats SET buyer = 'swallowed the error'"), { code: '25P02' });
+});
+
 test('postgresql: concurrent guards on one connection restore lock_timeout', async (t) => {
   const db = await database(t, 'postgresql');
   await db.run(schema('postgresql'));

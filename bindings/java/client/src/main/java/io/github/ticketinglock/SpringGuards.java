@@ -68,14 +68,16 @@ final class SpringGuards {
         try {
             return table.equals(otherTable)
                     && !SpringTransactions.isSame(connection, other)
-                    && database(connection).equals(database(other));
+                    && location(connection).equals(location(other));
         } catch (SQLException closed) {
             return false;
         }
     }
 
-    private static List<@Nullable String> database(Connection connection) throws SQLException {
-        return Arrays.asList(connection.getMetaData().getURL(), connection.getCatalog(), connection.getSchema());
+    private List<@Nullable String> location(Connection owner) throws SQLException {
+        // With a schema for each tenant, one unqualified name refers to several tables.
+        String schema = table.contains(".") ? null : owner.getSchema();
+        return Arrays.asList(owner.getMetaData().getURL(), owner.getCatalog(), schema);
     }
 
     /** Receives the calls of a {@code TransactionSynchronization}. */
