@@ -5,7 +5,7 @@
 // Prints one line of JSON, which `results.py` reads. `worker.py` does the same in Python.
 // With `--feature`, it runs a workload of `features.mjs` instead.
 
-import { createRequire } from 'node:module';
+import { createRequire, findPackageJSON } from 'node:module';
 import { setImmediate as pause } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
 
@@ -19,7 +19,7 @@ const LEASE_SECS = 60;
 /** The duration of each workload's unmeasured run, as a fraction of the measured one. The JIT compiler needs it. */
 const WARM_UP = 0.5;
 
-const version = (name) => `${name} ${require(`${name}/package.json`).version}`;
+const version = (name) => `${name} ${require(findPackageJSON(name, import.meta.url)).version}`;
 
 const redisVersion = async (redis) => `Redis ${/redis_version:(\S+)/.exec(await redis.info('server'))[1]}`;
 
