@@ -49,6 +49,7 @@
 //! replication/   batches that await a commit, log records, the replicated table and its snapshots
 //! state/         the leader's locks, grants, queues and connections
 //! collections/   containers and hashers
+//! types/         inputs, answers and effects
 //! ```
 //!
 //! A directory imports only from those below it.
