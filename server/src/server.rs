@@ -18,8 +18,8 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tracing::{error, info, warn};
 
 use crate::admin::forced_releases::ForcedReleases;
+use crate::admin::listings::Listings;
 use crate::admin::member_health::HealthTracker;
-use crate::admin::paging::Listings;
 use crate::admin::state::Admin;
 use crate::admin::symptoms::Symptoms;
 use crate::admin::{disk_space, history_parts, pages};

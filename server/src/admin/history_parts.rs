@@ -11,7 +11,8 @@ use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use crate::admin::commit::barrier;
-use crate::admin::selection::{check_limit, read_stale};
+use crate::admin::reads::read_stale;
+use crate::admin::selection::check_limit;
 use crate::admin::state::Admin;
 use crate::history::files;
 use crate::history::hold::{HELD, Hold};

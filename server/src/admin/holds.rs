@@ -5,7 +5,7 @@ use std::time::Duration;
 use ticketing_engine::{Holding, SECOND};
 use tokio::time::sleep;
 
-use crate::admin::selection::{PAUSE, ReadError, STEP, read_stale};
+use crate::admin::reads::{PAUSE, ReadError, STEP, read_stale};
 use crate::admin::state::Admin;
 use crate::admin::symptoms::Hold;
 use crate::admin::waits::{INTERVAL, INTERVAL_PER_STEP};

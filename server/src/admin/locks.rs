@@ -17,11 +17,11 @@ use tracing::warn;
 use crate::admin::caller::{Caller, ErrorResponse, check_change};
 use crate::admin::commit::{self, Outcome};
 use crate::admin::forced_releases::ForcedRelease;
+use crate::admin::lock_json::{self, seconds};
 use crate::admin::paging::read_page;
+use crate::admin::reads::{ReadError, read_linearizable, read_stale};
 use crate::admin::redirect::not_leader;
-use crate::admin::selection::{
-    ListParams, LockInfo, Rank, ReadError, Selection, read_linearizable, read_stale, seconds,
-};
+use crate::admin::selection::{ListParams, LockInfo, Rank, Selection};
 use crate::admin::state::Admin;
 use crate::admin::timestamp::unix_millis;
 use crate::admin::waits;
@@ -57,7 +57,7 @@ async fn list(
     caller.check(&headers)?;
     let selection = read_page(&admin, Selection::new(wanted, caller.credential)?).await;
     let selection = selection.map_err(|error| error_response(&admin, error))?;
-    Ok(Json(selection.page(&admin)))
+    Ok(Json(lock_json::page(&admin, selection)))
 }
 
 /// `GET /locks/KEY`
@@ -88,7 +88,7 @@ async fn show(
         let message = format!("{key:?} is not held (keys are case-sensitive)\n");
         (StatusCode::NOT_FOUND, message)
     })?;
-    let mut page = lock.json(&admin);
+    let mut page = lock_json::lock(&admin, &lock);
     page["holders"] = holders.iter().map(|holder| holder_json(&admin, holder)).collect();
     page["queue"] = queue.iter().map(|waiter| waiter_json(&admin, waiter)).collect();
     if let Some(holder) = holders.first() {

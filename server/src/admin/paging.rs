@@ -7,22 +7,14 @@
 //! Only the order is cached. Each page reads the current state of its locks, and omits those that were released.
 
 use std::cmp::Reverse;
-use std::collections::{BinaryHeap, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
 
 use ticketing_engine::{Engine, HeldKey, Nanos};
-use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use crate::admin::selection::{Filter, PAUSE, Rank, ReadError, Selection, confirmed, read_stale, scan};
+use crate::admin::listings::Order;
+use crate::admin::reads::{PAUSE, ReadError, confirmed, read_stale, scan};
+use crate::admin::selection::Selection;
 use crate::admin::state::Admin;
-
-/// The maximum number of cached orders. Each takes 32 bytes per key, in addition to the key itself.
-const MAX_LISTINGS: usize = 4;
-
-/// How long an order is cached for the next page. A later request scans again.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Keys looked up per step. A lookup takes longer than a visit in a scan.
 const LOOKUPS_PER_STEP: usize = 1024;
@@ -31,7 +23,7 @@ const LOOKUPS_PER_STEP: usize = 1024;
 pub(super) async fn read_page(admin: &Admin, selection: Selection) -> Result<Selection, ReadError> {
     let Some(after) = selection.after() else {
         // An earlier order may lack keys that this caller must see, and its cursors can be equal to this caller's.
-        admin.listings.lock().queue.retain(|listing| listing.filter != *selection.filter());
+        admin.listings.invalidate(selection.filter());
         return confirmed(admin, scan(admin, selection, Selection::consider)).await;
     };
     let (id, cached) = admin.listings.take(selection.filter(), after);
@@ -54,17 +46,6 @@ pub(super) async fn read_page(admin: &Admin, selection: Selection) -> Result<Sel
     let PageReader { selection, order } = confirmed(admin, read).await?;
     admin.listings.put_back(id, order);
     Ok(selection)
-}
-
-/// The keys that a listing has not returned yet.
-#[derive(Debug, Default)]
-struct Order {
-    /// The rank of each key during the scan, and its start and end in `keys`. Sorting a vector would block the server.
-    remaining: BinaryHeap<Reverse<(Rank, usize, usize)>>,
-    /// One buffer, because freeing each key would also block the server.
-    keys: Vec<u8>,
-    /// The rank of the last key that was returned.
-    cursor: Option<Rank>,
 }
 
 struct PageReader {
@@ -102,67 +83,6 @@ impl PageReader {
     }
 }
 
-/// The listings whose next page may be requested.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Listings(Arc<Mutex<State>>);
-
-#[derive(Debug, Default)]
-struct State {
-    /// The least recently used first.
-    queue: VecDeque<Listing>,
-    last_id: u64,
-}
-
-#[derive(Debug)]
-struct Listing {
-    id: u64,
-    filter: Filter,
-    /// `None` while a request is using it.
-    order: Option<Order>,
-    /// Dropping the set cancels the task.
-    _expiry: JoinSet<()>,
-}
-
-impl Listings {
-    /// Removes the order that continues at `after`, if there is one. Also returns the ID for `put_back`.
-    fn take(&self, filter: &Filter, after: Rank) -> (u64, Option<Order>) {
-        let mut state = self.lock();
-        let continues = |it: &Listing| {
-            it.filter == *filter && it.order.as_ref().is_some_and(|order| order.cursor == Some(after))
-        };
-        let index = state.queue.iter().position(continues);
-        let order = index.and_then(|index| state.queue.remove(index)?.order);
-        if state.queue.len() == MAX_LISTINGS {
-            state.queue.pop_front();
-        }
-        state.last_id += 1;
-        let (id, listings, mut expiry) = (state.last_id, self.clone(), JoinSet::new());
-        expiry.spawn(async move {
-            sleep(IDLE_TIMEOUT).await;
-            listings.remove(id);
-        });
-        state.queue.push_back(Listing { id, filter: filter.clone(), order: None, _expiry: expiry });
-        (id, order)
-    }
-
-    /// Caches an order that has another page, unless its listing was removed in the meantime.
-    fn put_back(&self, id: u64, order: Order) {
-        if order.remaining.is_empty() {
-            self.remove(id);
-        } else if let Some(listing) = self.lock().queue.iter_mut().find(|listing| listing.id == id) {
-            listing.order = Some(order);
-        }
-    }
-
-    fn remove(&self, id: u64) {
-        self.lock().queue.retain(|listing| listing.id != id);
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use std::ops::Range;
@@ -171,6 +91,8 @@ mod tests {
     use ticketing_engine::{ConnId, Input, Request};
 
     use super::*;
+    use crate::admin::listings::{IDLE_TIMEOUT, MAX_LISTINGS};
+    use crate::admin::lock_json;
     use crate::admin::testing::Fixture;
 
     fn acquire(fixture: &Fixture, keys: Range<u64>) {
@@ -188,7 +110,7 @@ mod tests {
     /// Returns the keys of a page, and advances the cursor in `params`.
     async fn page(fixture: &Fixture, params: &mut Value) -> Vec<u64> {
         let selection = Selection::new(serde_json::from_value(params.clone()).unwrap(), None).unwrap();
-        let page = read_page(&fixture.admin, selection).await.unwrap().page(&fixture.admin);
+        let page = lock_json::page(&fixture.admin, read_page(&fixture.admin, selection).await.unwrap());
         params["after"] = page["next"].clone();
         let locks = page["locks"].as_array().unwrap().iter();
         locks.map(|lock| lock["key"].as_str().unwrap().parse().unwrap()).collect()
@@ -211,7 +133,7 @@ mod tests {
             for (fixture, locks) in [(&small, 4_000), (&large, 40_000)] {
                 let keys = remaining_pages(fixture, json!({ "sort": sort, "limit": 1000 })).await;
                 assert!(keys.into_iter().eq(0..locks), "{sort}");
-                assert!(fixture.admin.listings.lock().queue.is_empty());
+                assert_eq!(fixture.admin.listings.count(), 0);
             }
             // Each read does a bounded amount of work.
             assert!(large.reads() <= 15 * small.reads(), "{sort}: {}, {}", small.reads(), large.reads());
@@ -252,12 +174,12 @@ mod tests {
             page(&fixture, params).await;
             page(&fixture, params).await;
         }
-        assert_eq!(fixture.admin.listings.lock().queue.len(), MAX_LISTINGS);
+        assert_eq!(fixture.admin.listings.count(), MAX_LISTINGS);
         // Another filter does not get the order at this cursor.
         let unfiltered = json!({ "after": listings[7]["after"] });
         assert!(remaining_pages(&fixture, unfiltered).await.into_iter().eq(84..100));
         sleep(2 * IDLE_TIMEOUT).await;
-        assert!(fixture.admin.listings.lock().queue.is_empty());
+        assert_eq!(fixture.admin.listings.count(), 0);
         assert!(remaining_pages(&fixture, listings.remove(8)).await.into_iter().eq(94..100));
     }
 }

@@ -13,9 +13,9 @@ use tokio::time::Instant;
 
 use crate::admin::disk_space::DiskSpace;
 use crate::admin::forced_releases::ForcedReleases;
+use crate::admin::listings::Listings;
 use crate::admin::member_health::HealthTracker;
 use crate::admin::members::Members;
-use crate::admin::paging::Listings;
 use crate::admin::symptoms::Symptoms;
 use crate::driver::{Published, Report};
 use crate::phase::Phase;

@@ -10,8 +10,8 @@ use tokio::time::Instant;
 
 use crate::admin::disk_space;
 use crate::admin::forced_releases::ForcedReleases;
+use crate::admin::listings::Listings;
 use crate::admin::member_health::HealthTracker;
-use crate::admin::paging::Listings;
 use crate::admin::state::Admin;
 use crate::admin::symptoms::Symptoms;
 use crate::client::mailbox::{Inspect, Message};

@@ -8,7 +8,7 @@ use ticketing_engine::{Holding, KeyWait};
 use tokio::time::{Instant, sleep};
 
 use crate::admin::caller::Caller;
-use crate::admin::selection::{PAUSE, ReadError, STEP, read_stale};
+use crate::admin::reads::{PAUSE, ReadError, STEP, read_stale};
 use crate::admin::state::Admin;
 use crate::admin::symptoms::Wait;
 use crate::policy::Right;

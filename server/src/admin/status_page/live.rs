@@ -9,7 +9,9 @@ use tokio::sync::{Mutex as AsyncMutex, Semaphore};
 use tokio::time::{Instant, sleep_until};
 
 use crate::admin::history::most_waited;
-use crate::admin::selection::{Selection, Sort, scan_linearizable};
+use crate::admin::lock_json;
+use crate::admin::reads::scan_linearizable;
+use crate::admin::selection::{Selection, Sort};
 use crate::admin::state::Admin;
 use crate::admin::status_page::elections::Elections;
 use crate::admin::status_page::history::History;
@@ -125,7 +127,7 @@ impl Live {
         match seen.await {
             Ok(orders) => {
                 let [longest_queues, oldest, ending_first, leaders] =
-                    orders.map(|order| order.locks(&self.admin));
+                    orders.map(|order| lock_json::locks(&self.admin, order));
                 let most_waited =
                     most_waited(&self.admin, LOCKS, |_| true).await.ok().map(|mut page| page["keys"].take());
                 Locks { unseen: None, longest_queues, oldest, ending_first, leaders, most_waited }

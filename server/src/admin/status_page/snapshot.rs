@@ -12,7 +12,7 @@ use crate::admin::certificates::{Certificate, certificates};
 use crate::admin::forced_releases::ForcedRelease;
 use crate::admin::limits::{Limit, limits};
 use crate::admin::members::Members;
-use crate::admin::selection::ReadError;
+use crate::admin::reads::ReadError;
 use crate::admin::state::Admin;
 use crate::admin::status_page::banner;
 use crate::admin::status_page::elections::Election;
