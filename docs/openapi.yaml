@@ -171,7 +171,6 @@ paths:
                   held: 1
                   out_of_touch_ms: 57
                   log_bytes: 2436
-                  upgrade_unfinished: false
                 members:
                   - slot: a
                     node: 1
@@ -672,21 +671,6 @@ paths:
         "409": { $ref: "#/components/responses/Conflict" }
         "503": { $ref: "#/components/responses/Overloaded" }
 
-  /finish-upgrade:
-    post:
-      operationId: finishUpgrade
-      tags: [cluster]
-      summary: Raise the feature level during a rolling upgrade
-      description: Only a leader of the previous release needs this request, because this release raises the level automatically. Any node accepts the request.
-      parameters:
-        - $ref: "#/components/parameters/Operator"
-      responses:
-        "200":
-          description: A quorum has committed the change. The body is empty.
-        "403": { $ref: "#/components/responses/Forbidden" }
-        "409": { $ref: "#/components/responses/Conflict" }
-        "503": { $ref: "#/components/responses/Overloaded" }
-
   /:
     get:
       operationId: getStatusPage
@@ -1095,7 +1079,6 @@ components:
         - held
         - out_of_touch_ms
         - log_bytes
-        - upgrade_unfinished
       properties:
         slot: { type: string, description: This node's member name in `--cluster` }
         role:
@@ -1135,9 +1118,6 @@ components:
         held: { type: integer, minimum: 0, description: The number of held locks }
         out_of_touch_ms: { type: integer, minimum: 0, description: Milliseconds since the last contact with a quorum }
         log_bytes: { type: integer, minimum: 0, description: Memory used by the Raft log }
-        upgrade_unfinished:
-          description: Whether a leader of the previous release keeps the cluster at a lower feature level
-          type: boolean
         plan:
           description: "`null` unless a membership change is in progress"
           anyOf:
@@ -1433,7 +1413,7 @@ components:
 
     SnapshotCluster:
       type: object
-      required: [own, term, leader, members, upgrade_unfinished]
+      required: [own, term, leader, members]
       properties:
         own: { type: string, description: This node's member name }
         term: { type: integer, minimum: 0 }
@@ -1441,7 +1421,6 @@ components:
         members:
           type: array
           items: { $ref: "#/components/schemas/MemberHealth" }
-        upgrade_unfinished: { type: boolean }
         plan_summary: { type: [string, "null"], description: "The membership change in progress, as text" }
 
     ForcedReleases:

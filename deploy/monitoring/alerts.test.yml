@@ -29,7 +29,6 @@ tests:
       - { series: 'ticketing_membership_change_pending{job="ticketing",instance="b"}', values: 1x60 }
       - { series: 'ticketing_learners{job="ticketing",instance="a"}', values: 0x55 1x4 }
       # A rolling upgrade of three nodes.
-      - { series: 'ticketing_upgrade_unfinished{job="ticketing",instance="a"}', values: 1x60 }
       - { series: 'ticketing_build_info{job="ticketing",instance="a",version="1"}', values: 1x60 }
       - { series: 'ticketing_build_info{job="ticketing",instance="b",version="2"}', values: 1x60 }
       - { series: 'ticketing_leader_changes_total{job="ticketing",instance="a"}', values: 0x20 1x5 2x5 3x30 }
@@ -128,20 +127,18 @@ tests:
         eval_time: 16m
         exp_samples: [{ labels: '{}', value: 2 }]
 
-  - name: of three upgrades, one lacks finish-upgrade and one has stopped halfway
+  - name: of two upgrades, one has stopped halfway
     interval: 4m
     input_series:
-      - { series: 'ticketing_upgrade_unfinished{job="ticketing-level",instance="a"}', values: 1x365 }
       - { series: 'ticketing_build_info{job="ticketing-mixed",instance="a",version="1"}', values: 1x365 }
       - { series: 'ticketing_build_info{job="ticketing-mixed",instance="b",version="2"}', values: 1x365 }
-      - { series: 'ticketing_upgrade_unfinished{job="ticketing-done",instance="a"}', values: 1x300 0x64 }
       - { series: 'ticketing_build_info{job="ticketing-done",instance="a",version="2"}', values: 1x365 }
-      - { series: 'ticketing_build_info{job="ticketing-done",instance="b",version="2"}', values: 1x365 }
+      - { series: 'ticketing_build_info{job="ticketing-done",instance="b",version="1"}', values: 1x300 stale }
+      - { series: 'ticketing_build_info{job="ticketing-done",instance="b",version="2"}', values: _x301 1x64 }
     promql_expr_test:
       - expr: count by (job) (ALERTS{alertname="TicketingUpgradeUnfinished",alertstate="firing"})
         eval_time: 24h5m
         exp_samples:
-          - { labels: '{job="ticketing-level"}', value: 1 }
           - { labels: '{job="ticketing-mixed"}', value: 1 }
 
   - name: one event log stalls and another drops events

@@ -80,15 +80,13 @@ groups:
           runbook_url: https://github.com/ticketing-lock/ticketing/blob/main/docs/alerts.md#ticketingmembershipchangestuck
 
       - alert: TicketingUpgradeUnfinished
-        expr: |
-          max by (job) (ticketing_upgrade_unfinished) == 1
-          or count by (job) (count by (job, version) (ticketing_build_info)) > 1
+        expr: count by (job) (count by (job, version) (ticketing_build_info)) > 1
         for: 1d
         labels:
           severity: warning
         annotations:
           summary: An upgrade is unfinished
-          description: For a day, {{ $labels.job }} has run different versions or has needed finish-upgrade.
+          description: For a day, {{ $labels.job }} has run different versions.
           runbook_url: https://github.com/ticketing-lock/ticketing/blob/main/docs/alerts.md#ticketingupgradeunfinished
 
       - alert: TicketingLeaderChanges

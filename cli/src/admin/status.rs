@@ -79,8 +79,6 @@ struct Cluster {
     voters: Vec<Member>,
     #[serde(default)]
     learners: Vec<Member>,
-    #[serde(default)]
-    upgrade_unfinished: bool,
 }
 
 /// A member as another node sees it. Only the leader knows replication progress.
@@ -235,14 +233,9 @@ impl Cluster {
     fn upgrade_warning(&self) -> Option<String> {
         let releases: BTreeSet<&str> =
             self.voters.iter().filter_map(|member| member.release.as_deref()).collect();
-        let step = if releases.len() > 1 {
-            "the members run different versions: upgrade or roll back all of them"
-        } else if self.upgrade_unfinished {
-            "run `ticketing-server finish-upgrade` to enable this release's features"
-        } else {
-            return None;
-        };
-        Some(format!("upgrade unfinished: {step}"))
+        let warning =
+            "upgrade unfinished: the members run different versions: upgrade or roll back all of them";
+        (releases.len() > 1).then(|| warning.to_owned())
     }
 }
 
@@ -333,23 +326,20 @@ mod tests {
 
     #[test]
     fn an_unfinished_upgrade_is_reported() {
-        for (other_release, is_unfinished, expected) in [
-            ("0.2.0", false, None),
-            ("0.2.0", true, Some("run `ticketing-server finish-upgrade`")),
-            ("0.1.0", false, Some("the members run different versions")),
-        ] {
+        for other_release in ["0.2.0", "0.1.0"] {
             let voters = ["0.2.0", other_release]
                 .map(|release| json!({ "node": 1, "slot": "a", "client": "a:1", "release": release }));
             let status = json!({
                 "version": "0.2.0", "uptime_seconds": 1,
                 "connections": { "open": 0 }, "locks": { "held": 0 }, "waiters": { "waiting": 0 },
-                "cluster": { "slot": "a", "role": "leader", "voters": voters, "upgrade_unfinished": is_unfinished },
+                "cluster": { "slot": "a", "role": "leader", "voters": voters },
             });
             let page =
                 render_text(&[(AdminClient::new("127.0.0.1:9225".parse().unwrap(), None), Ok(status))]);
-            match expected {
-                Some(step) => assert!(page.contains(&format!("upgrade unfinished: {step}")), "{page}"),
-                None => assert!(!page.contains("warnings"), "{page}"),
+            if other_release == "0.2.0" {
+                assert!(!page.contains("warnings"), "{page}");
+            } else {
+                assert!(page.contains("upgrade unfinished: the members run different versions"), "{page}");
             }
         }
     }

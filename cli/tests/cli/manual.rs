@@ -374,12 +374,10 @@ fn bootstrap_cluster(as_services: bool) {
     wait_until("the node is ready", TIMEOUT, || {
         sandbox.shell(&status).run().stdout.starts_with("ready      yes")
     });
-    for block in [block("docs/operations/upgrade.md", "finish-upgrade"), block(PAGE, "transfer")] {
-        let command = block.lines().find(|line| !line.starts_with('#')).unwrap();
-        // These commands are rejected until the nodes have exchanged their state.
-        let is_done = || sandbox.shell(&on_a(command)).run().code == 0;
-        wait_until(command, TIMEOUT, is_done);
-    }
+    let transfer = block(PAGE, "transfer");
+    let transfer = transfer.lines().find(|line| !line.starts_with('#')).unwrap();
+    // A transfer is rejected until the nodes have exchanged their state.
+    wait_until(transfer, TIMEOUT, || sandbox.shell(&on_a(transfer)).run().code == 0);
 
     // Simulate the loss of all nodes and their state.
     drop(nodes);

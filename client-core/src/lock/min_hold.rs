@@ -48,7 +48,7 @@ impl Lease {
         Err(self.error(match response.await {
             Ok(Response::NotHeld) => return Ok(()),
             Ok(Response::Rejected(RejectCode::FORBIDDEN)) => Cause::Forbidden,
-            Ok(_) => Cause::DeferralNeedsUpgrade,
+            Ok(_) => Cause::UpgradeUnfinished,
             Err(Cause::ReleaseUnconfirmed { why, .. }) => Cause::DeferralSupportUnknown(why),
             Err(cause) => cause,
         }))

@@ -65,7 +65,7 @@ impl Future for ReleaseJob {
                 }
                 return Poll::Ready(Ok(()));
             }
-            Ok(Response::Rejected(RejectCode::UPGRADE_UNFINISHED)) => Cause::DeferralNeedsUpgrade,
+            Ok(Response::Rejected(RejectCode::UPGRADE_UNFINISHED)) => Cause::UpgradeUnfinished,
             // An earlier attempt whose response was lost may have released the lock.
             Ok(Response::NotHeld) if self.retry.has_lost_a_response() && self.delay().is_zero() => {
                 Cause::ReleasedOrExpired

@@ -219,10 +219,6 @@ pub(crate) enum Cause {
         "server does not support adoption (protocol extension 9): upgrade it, or enable renewal (--max-hold)"
     )]
     AdoptionUnsupported,
-    #[error(
-        "this minimum hold requires feature level 6: upgrade every node, then run `ticketing-server finish-upgrade`"
-    )]
-    DeferralNeedsUpgrade,
     #[error("no server confirmed within 5 s that it supports a minimum hold above 250 s")]
     DeferralSupportUnknown(#[source] Option<Arc<At<ConnectionError>>>),
     #[error(
@@ -235,10 +231,7 @@ pub(crate) enum Cause {
          enable renewal (--max-hold)"
     )]
     ElectionsUnsupported,
-    #[error(
-        "shared locks, semaphores, waits above 255 s and elections require feature level 4: upgrade every \
-         node, then run `ticketing-server finish-upgrade`"
-    )]
+    #[error("the cluster's feature level is too low for this request: upgrade every node")]
     UpgradeUnfinished,
 }
 
@@ -318,7 +311,6 @@ impl Cause {
             | Self::RenewalUnsupported
             | Self::DeferralUnsupported
             | Self::AdoptionUnsupported
-            | Self::DeferralNeedsUpgrade
             | Self::SharesUnsupported
             | Self::ElectionsUnsupported
             | Self::UpgradeUnfinished => ErrorKind::Unsupported,

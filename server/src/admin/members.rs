@@ -17,8 +17,6 @@ pub(crate) struct Members {
     /// The leader's member name.
     leader: Option<String>,
     pub(crate) members: Vec<Member>,
-    /// Whether `ticketing-server finish-upgrade` still has to be run.
-    upgrade_unfinished: bool,
     /// The membership change in progress.
     pub(crate) plan_summary: Option<String>,
 }
@@ -155,7 +153,6 @@ impl Members {
             term: status.term,
             leader: leader.map(|leader| leader.slot),
             members,
-            upgrade_unfinished: status.upgrade_unfinished,
             plan_summary: status.plan.as_ref().map(plan::summary),
         }
     }

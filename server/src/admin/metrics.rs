@@ -103,11 +103,6 @@ fn feature_level(page: &mut Page, status: Option<&Status>) {
     let Some(status) = status else { return };
     let level = status.feature_level;
     page.gauge("ticketing_feature_level", "Feature level in force, as known to this node.", level.into());
-    page.gauge(
-        "ticketing_upgrade_unfinished",
-        "1 while finish-upgrade would raise the feature level, else 0.",
-        status.upgrade_unfinished.into(),
-    );
 }
 
 fn disk_space(page: &mut Page, admin: &Admin) {

@@ -15,7 +15,6 @@ use crate::admin::state::Admin;
 pub(crate) fn router() -> Router<Admin> {
     Router::new()
         .route("/replace/{slot}", post(replace))
-        .route("/finish-upgrade", post(finish_upgrade))
         .route("/transfer", post(transfer))
         .route("/resize", post(resize))
         .route("/abort-plan", post(abort_plan))
@@ -32,17 +31,6 @@ async fn replace(
     }
     operate(&admin, &headers, async |cluster| cluster.allow_replacement(&slot).await.map(|()| String::new()))
         .await
-}
-
-async fn finish_upgrade(
-    State(admin): State<Admin>,
-    ConnectInfo(caller): ConnectInfo<Caller>,
-    headers: HeaderMap,
-) -> (StatusCode, String) {
-    if let Err(error_response) = caller.check(&headers) {
-        return error_response;
-    }
-    operate(&admin, &headers, async |cluster| cluster.finish_upgrade().await.map(|()| String::new())).await
 }
 
 /// The target of a leadership transfer. `None` selects the best candidate.

@@ -84,14 +84,6 @@ leadership automatically on SIGTERM. Use this command if its machine is slow, or
         #[arg(long)]
         json: bool,
     },
-    /// Raise the feature level during a rolling upgrade
-    #[command(after_help = "\
-Only a leader of the previous release needs this command, because a leader of this release raises the level \
-automatically. Every node must be running. Releases before 0.6.0 then no longer start.")]
-    FinishUpgrade {
-        #[command(flatten)]
-        admin: AdminArgs,
-    },
     /// Validate a tenants file and print each tenant's quotas
     #[command(after_help = "\
 Also reads the secret files that it names. Without --config, it assumes a standalone server without a client secret. \

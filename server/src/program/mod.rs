@@ -55,7 +55,6 @@ fn run_command(command: Command, file: Option<&Path>) -> Result<ExitCode, Config
         }
         Command::Resize { cluster: None, admin, .. } => operate(operate::resize::abort(&admin.read(file)?)),
         Command::Transfer { to, admin, json } => operate(operate::transfer(&admin.read(file)?, to, json)),
-        Command::FinishUpgrade { admin } => operate(operate::finish_upgrade(&admin.read(file)?)),
         Command::CheckTenants { file: tenants, config } => {
             operate(operate::tenants::check(tenants, config.as_deref().or(file)))
         }

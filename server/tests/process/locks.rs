@@ -168,7 +168,7 @@ fn cross_site_requests_are_rejected() {
     let text = send(admin, &format!("{page}ticketing-operator: 1\r\n\r\n"));
     assert!(text.starts_with("403") && text.contains("browser requests"), "{text}");
     // Browsers add `origin` to same-site POST requests too.
-    for operation in ["replace/b", "transfer", "finish-upgrade", "resize?cluster=", "abort-plan"] {
+    for operation in ["replace/b", "transfer", "resize?cluster=", "abort-plan"] {
         let post =
             format!("POST /{operation} HTTP/1.0\r\nhost: evil.example\r\norigin: http://evil.example\r\n");
         let text = send(admin, &format!("{post}ticketing-operator: 1\r\n\r\n"));

@@ -84,7 +84,6 @@ fn a_durable_server_exports_its_feature_level_and_disk_space() {
     let directory = tempfile::tempdir().unwrap();
     let server = Server::builder().data_dir(directory.path()).admin().start();
     wait_until("the level is known", TIMEOUT, || server.metric("ticketing_feature_level") >= Some(4.0));
-    assert_eq!(server.metric("ticketing_upgrade_unfinished"), Some(0.0));
     let available = || server.metric("ticketing_disk_available_bytes");
     wait_until("the disk is sampled", TIMEOUT, || available() > Some(0.0));
     assert!(available() <= server.metric("ticketing_disk_size_bytes"));

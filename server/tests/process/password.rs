@@ -96,7 +96,7 @@ fn subcommands_derive_the_password() {
     fs::write(&config, format!("admin = '{admin}'\nclient-secret-file = 'secret'")).unwrap();
     assert!(run_server(&["status", "--config", &config]).0, "the status needs no readable secret");
     fs::write(&secret, OLD).unwrap();
-    for command in [&["replace", "b"][..], &["transfer"], &["resize", "--abort"], &["finish-upgrade"]] {
+    for command in [&["replace", "b"][..], &["transfer"], &["resize", "--abort"]] {
         for (flags, expected) in [
             (&["--admin", &admin][..], "requires the server's client secret"),
             (&["--admin", &admin, "--client-secret-file", &secret], "not part of a cluster"),

@@ -106,7 +106,7 @@ fn second_signal_skips_the_drain() {
 #[test]
 #[ignore = "requires root and Linux"]
 fn a_signal_stops_a_command_that_is_pid_1() {
-    let commands = ["init --cluster", "status --admin", "finish-upgrade --admin", "replace b --admin"];
+    let commands = ["init --cluster", "status --admin", "transfer --admin", "replace b --admin"];
     for (command, signal) in commands.into_iter().flat_map(|it| [(it, Signal::TERM), (it, Signal::INT)]) {
         // These never respond, so the command keeps waiting.
         let listeners = [(); 6].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());

@@ -492,7 +492,6 @@ scenario_upgrade() {
     runbook "--reset-then-reuse-values" 's/--wait/--set settings.max-held=12345 &/'
     runs "$IMAGE"
     prints 12345 kubectl logs ticketing-0
-    runbook "finish-upgrade" | prints "the upgrade is finished" cat
     check_clients
     rejects "Secret ticketing is missing|cannot be imported" helm upgrade ticketing $CHART --set "image=$IMAGE"
 }
@@ -615,7 +614,7 @@ END
     exits 110 client "${tenant[@]}" -- sleep 0
     exits 110 client hold shop/a -- sleep 0
     runbook "ticketing show" "s/payroll/singleton/; s/ticketing-0/$(leader_pod)/"
-    runbook "finish-upgrade"
+    kubectl exec ticketing-0 -- ticketing-server resize --abort
     rejects "would remove the (client-ca|tls) Secret" upgrade --set tls.serverSecret=,tls.clientCASecret=
     rejects "misnamed is not for ticketing-0" upgrade --set tls.serverSecret=misnamed
     prints 'prefix=\$\(TICKETING_SLOT' tr '\0' ' ' <"/proc/$(server_pid ticketing-0)/cmdline"

@@ -22,7 +22,7 @@ FOREIGN_HOST = {"host": "locks.example"}
 TIMED_OUT = {("GET", "/locks", 503), ("GET", "/locks/{key}", 503), ("DELETE", "/locks/{key}", 503)}
 
 #: These need 256 mutations in flight. A unit test of the server covers that limit.
-OVERLOADED = {("POST", path, 503) for path in ("/replace/{slot}", "/transfer", "/finish-upgrade", "/resize", "/abort-plan")}
+OVERLOADED = {("POST", path, 503) for path in ("/replace/{slot}", "/transfer", "/resize", "/abort-plan")}
 
 
 @API.parametrize()
@@ -92,7 +92,7 @@ def test_every_documented_response_occurs(standalone: str, in_grace: str, cluste
             assert [wait["key"] for wait in expect(leader, "GET", "/locks/{key}", 200, part="b")["holder_waits_for"]] == ["c"]
 
     unchanged = {"cluster": ",".join("{slot}={peer}@{client}".format(**voter) for voter in voters)}
-    for path in ("/finish-upgrade", "/abort-plan", "/resize", "/replace/{slot}", "/transfer"):
+    for path in ("/abort-plan", "/resize", "/replace/{slot}", "/transfer"):
         query = unchanged if path == "/resize" else {}
         expect(leader, "POST", path, 403, part="a", **query)
         expect(standalone, "POST", path, 409, part="a", headers=OPERATOR, **query)

@@ -202,7 +202,6 @@ impl Handler for PeerConnection {
             | kind::PLAN
             | kind::ABORT
             | kind::REPLACE
-            | kind::RAISE_LEVEL
             | kind::HAND_OVER => {
                 tokio::spawn(handle_slow_call(Arc::clone(&self.inner), call));
             }
@@ -457,7 +456,6 @@ async fn response(inner: &Inner, call: &Call) -> Result<Vec<u8>, String> {
             return Ok(encode(&(response, is_duplicate)));
         }
         kind::HAND_OVER => inner.hand_over_to(decode(&call.body)?).await?,
-        kind::RAISE_LEVEL => inner.confirm_level()?,
         unknown => return Err(format!("calls of kind {unknown} are not slow")),
     }
     Ok(Vec::new())

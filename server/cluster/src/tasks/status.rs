@@ -66,9 +66,6 @@ pub struct Status {
     /// The feature level that the applied log has set, or 0.
     #[serde(skip)]
     pub feature_level: u8,
-    /// Whether a leader of the previous release keeps the cluster at a lower feature level.
-    #[serde(default)]
-    pub upgrade_unfinished: bool,
     /// The membership change in progress.
     #[serde(default)]
     pub plan: Option<PlanStatus>,
@@ -211,9 +208,6 @@ impl Cluster {
         let Some(running) = inner.running() else { return status };
         let view = running.state_machine.latest();
         status.feature_level = running.state_machine.registry(Registry::level);
-        // A node that is joining, or a leader that is about to raise the level, needs no operator.
-        status.upgrade_unfinished =
-            state.votes && running.follows_another_node() && !running.has_current_level();
         status.applied = view.index();
         status.state_hash = format!("{:016x}", view.replica.table().hash());
         status.held = held_by_clients(&view.replica);

@@ -9,11 +9,10 @@ use ticketing_peer::{ClusterId, Peer, PeerIdentity};
 use tokio::time::Instant;
 use tracing::{error, info};
 
-use crate::node::{Cluster, Inner, Running};
+use crate::node::{Inner, Running};
 use crate::state::registry::{FEATURE_LEVEL, Registry};
 use crate::transport::hello::release;
 use crate::transport::peers::Peers;
-use crate::types::calls::kind;
 use crate::types::cluster_state::Stage;
 use crate::types::config::Config;
 use crate::types::raft::Command;
@@ -40,29 +39,6 @@ async fn check_releases(
         Some((cluster, version)) if is_member(cluster) => check_release(name, &version),
         Some(_) | None => Ok(()),
     })
-}
-
-impl Cluster {
-    /// Makes a leader of the previous release raise the cluster's feature level. A leader of this release does so
-    /// automatically. Any node forwards this to the leader. On success, a quorum has committed the level.
-    ///
-    /// # Errors
-    /// A message for the operator: a member runs an earlier release or is unreachable, or there is no quorum.
-    pub async fn finish_upgrade(&self) -> Result<(), String> {
-        if self.0.require_running()?.has_current_level() {
-            return Ok(());
-        }
-        self.0.ask_leader(kind::RAISE_LEVEL, Vec::new(), async || self.0.confirm_level()).await
-    }
-}
-
-impl Inner {
-    /// The leader's part of [`Cluster::finish_upgrade`].
-    pub(crate) fn confirm_level(&self) -> Result<(), String> {
-        let is_raised = self.require_running()?.has_current_level();
-        let why = "a quorum has not confirmed the new feature level: run the command again";
-        is_raised.then_some(()).ok_or_else(|| why.to_owned())
-    }
 }
 
 impl Running {

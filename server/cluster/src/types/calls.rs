@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::types::raft::{LogId, Member, NodeId, SnapshotMeta, Vote};
 
-/// The kinds of peer calls. The numbers 2, 4 and 33 had other meanings in earlier releases, and must not be reused.
+/// The kinds of peer calls. The numbers 2, 4, 32 and 33 had other meanings in earlier releases, and must not be reused.
 pub(crate) mod kind {
     /// Queries the identity and state of a process. To any process.
     pub(crate) const HELLO: u8 = 1;
@@ -25,8 +25,6 @@ pub(crate) mod kind {
     pub(crate) const RELEASE: u8 = 10;
     /// Queries the admin address, if there is one. To any process.
     pub(crate) const ADMIN: u8 = 11;
-    /// Raises the feature level to the highest that this release supports. To the leader.
-    pub(crate) const RAISE_LEVEL: u8 = 32;
     /// Starts a [plan](super::PlanRequest). To the leader.
     pub(crate) const PLAN: u8 = 34;
     /// Queries the configuration. To any process.

@@ -74,8 +74,3 @@ pub(super) async fn transfer(admin: &AdminArgs, to: Option<String>, json: bool) 
     }
     Ok(format!("{} is the leader\n", parse(&server, &response)?["leader"].as_str().unwrap_or_default()))
 }
-
-pub(super) async fn finish_upgrade(admin: &AdminArgs) -> Result<String, String> {
-    call(admin, "POST", "/finish-upgrade").await?;
-    Ok("the upgrade is finished: the cluster is at the current feature level\n".to_owned())
-}

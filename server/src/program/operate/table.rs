@@ -41,9 +41,6 @@ pub(crate) fn of(status: &Value) -> String {
     line("term", text(&cluster["term"]));
     line("applied", text(&cluster["applied"]));
     line("state", text(&cluster["state_hash"]));
-    if cluster["upgrade_unfinished"] == true {
-        line("upgrade", "some features are disabled: upgrade the leader, or run finish-upgrade".to_owned());
-    }
     if let Some(plan) = status["plan_summary"].as_str() {
         line("plan", plan.to_owned());
     }

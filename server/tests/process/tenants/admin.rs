@@ -31,7 +31,7 @@ enum Rule {
     Keyed(&'static str),
 }
 
-const RULES: [(&str, Rule); 18] = [
+const RULES: [(&str, Rule); 17] = [
     ("GET /healthz", Rule::Public),
     ("GET /readyz", Rule::Public),
     ("GET /leaderz", Rule::Public),
@@ -40,7 +40,6 @@ const RULES: [(&str, Rule); 18] = [
     ("GET /status", Rule::Operator),
     ("GET /metrics", Rule::Operator),
     ("POST /replace/{slot}", Rule::Operator),
-    ("POST /finish-upgrade", Rule::Operator),
     ("POST /transfer", Rule::Operator),
     ("POST /resize", Rule::Operator),
     ("POST /abort-plan", Rule::Operator),

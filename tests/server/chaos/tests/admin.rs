@@ -74,7 +74,6 @@ fn every_rejected_mutation_is_audited() {
         ("POST /transfer", 409),
         ("POST /transfer?nonsense=1", 400),
         ("POST /replace/b", 409),
-        ("POST /finish-upgrade", 409),
         ("POST /resize", 400),
         ("POST /abort-plan", 409),
         ("DELETE /locks/free?token=7&reason=test", 404),

@@ -375,13 +375,6 @@ impl Cluster {
         self.run(host, &["replace", &self.slots[host.0], "--admin", &self.admin(host)])
     }
 
-    /// Runs `finish-upgrade`, which raises the feature level. Returns
-    /// whether it succeeded, and its output.
-    #[must_use]
-    pub fn finish_upgrade(&self, host: Host) -> (bool, String) {
-        self.run(host, &["finish-upgrade", "--admin", &self.admin(host)])
-    }
-
     /// Runs a server subcommand on `host`. Returns whether it succeeded, and its output.
     #[must_use]
     pub fn run(&self, host: Host, args: &[&str]) -> (bool, String) {

@@ -51,7 +51,7 @@ function memberState({ slot, votes, health, problem }, warned) {
   return stateOf(`${health === 'leads' ? 'leader, ' : ''}has a warning${role}`, 'warning');
 }
 
-function drawCluster({ own, members, upgrade_unfinished, plan_summary }, elections, warned) {
+function drawCluster({ own, members, plan_summary }, elections, warned) {
   setChildren(byId('states'), members.map((member) => {
     const item = element('li', '');
     item.append(element('b', member.slot), ' ', memberState(member, warned));
@@ -70,7 +70,6 @@ function drawCluster({ own, members, upgrade_unfinished, plan_summary }, electio
     return { key: `${term} ${node}`, cells: [slot || `node ${node}`, count(term), clock(at_ms), gap] };
   });
   fill('elections', seen, 'None so far.');
-  byId('upgrade').hidden = !upgrade_unfinished;
   byId('plan').hidden = !plan_summary;
   setText(byId('plan-summary'), plan_summary ?? '');
 }

@@ -63,7 +63,7 @@ fn upgrade_and_roll_back(first: Release, previous: Release) {
                 // Each release votes for the other one, and follows it.
                 [Host(0), Host(2)].into_iter().for_each(|to| transfer(&cluster, &running, to));
             }
-            // The first leader of this release has raised the level, without `finish-upgrade`.
+            // The first leader of this release has raised the level.
             assert_eq!(level(&cluster), Some(6.0));
             let leader = cluster.address(cluster.wait_leader());
             let mut session = cluster.as_client(|| Raw::open_deferring(leader));
@@ -97,27 +97,6 @@ fn release_0_7_2_is_upgraded_from_feature_level_5() {
 #[ignore = "requires the servers of earlier releases"]
 fn release_0_7_2_is_upgraded_from_feature_level_1() {
     upgrade_and_roll_back(V0_1_FIRST, V0_7_2);
-}
-
-#[test]
-#[ignore = "requires the servers of earlier releases, and promtool"]
-fn a_follower_reports_and_finishes_an_upgrade_that_its_leader_has_not_finished() {
-    let mut scrapes = Scrapes::new().sustained_longer(Duration::from_hours(24));
-    scrapes.scrape_cluster(&Cluster::builder().start());
-    let mut cluster = cluster_created_by(V0_5, V0_7_2, true);
-    let leader = cluster.wait_leader();
-    let follower = cluster.hosts().find(|&host| host != leader).unwrap();
-    cluster.node(follower).restart_with(None);
-    let is_unfinished = |cluster: &Cluster| {
-        metric(&cluster.admin_get(follower, "/metrics")?.1, "ticketing_upgrade_unfinished")
-    };
-    wait_until("finish-upgrade is due", TIMEOUT, || is_unfinished(&cluster) == Some(1.0));
-    scrapes.scrape_cluster(&cluster);
-    scrapes.assert_fires("TicketingUpgradeUnfinished");
-
-    wait_until("finish-upgrade succeeds", TIMEOUT, || cluster.finish_upgrade(follower).0);
-    wait_until("the upgrade is finished", TIMEOUT, || is_unfinished(&cluster) == Some(0.0));
-    assert_eq!(cluster.wait_leader(), leader);
 }
 
 fn node_files(data_dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
