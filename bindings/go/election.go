@@ -32,8 +32,7 @@ type KeyStatus struct {
 // paused, so fence the leader's writes with the ticket. To campaign repeatedly, use [Broker.Elector].
 //
 // The options are [Wait] (by default, no limit), [Lease] (by default, 10 s) and [Deadline].
-// The errors are those of Hold. [ErrUnsupported] means that the servers do not support elections, or that their
-// upgrade is unfinished.
+// The errors are those of Hold. [ErrUnsupported] means that the servers do not support elections.
 func (b *Broker) Campaign(
 	ctx context.Context, name, value string, lead func(context.Context, *Ticket) error, options ...AcquireOption,
 ) error {

@@ -129,7 +129,7 @@ func Wait(d time.Duration) AcquireOption {
 
 // Deadline cancels the acquire d after the call, with [ErrTimeout], or [ErrNotConnected] if no server is responding.
 // Unlike the deadline of the context, it does not limit the work of [Broker.Hold]. [Wait] still applies.
-// Renewing the late grant of a hold, or checking a [HoldAtLeast] above 250 s, can each add up to 5 s.
+// Renewing the late grant of a hold can add up to 5 s.
 //
 // The deadline also limits [Resolve]. A late grant is released, or expires if no server is reachable.
 func Deadline(d time.Duration) AcquireOption {
@@ -169,8 +169,7 @@ func MinRemaining(d time.Duration) AcquireOption {
 }
 
 // HoldAtLeast keeps the lock held until d after the grant, up to the server's --max-hold. The server defers an earlier
-// release, even if the process exits. A shorter lease is raised to d, up to 250 s. A longer d fails with
-// [ErrUnsupported] unless the server has feature level 6.
+// release, even if the process exits. A shorter lease is raised to d, up to 250 s.
 func HoldAtLeast(d time.Duration) AcquireOption {
 	return set("hold_at_least", d.Seconds())
 }

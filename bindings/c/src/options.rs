@@ -96,7 +96,7 @@ pub struct AcquireOptions {
     pub min_remaining: f64,
     /// Minimum hold from the grant, up to the server's --max-hold; a shorter lease is raised to it, up
     /// to 250 s. After an earlier release, the server frees the lock then, also if the process has
-    /// exited. Above 250 s, servers that are not yet upgraded give TICKETING_UNSUPPORTED. Default: 0.
+    /// exited. Default: 0.
     pub hold_at_least: f64,
     /// Maximum number of holders, including this one: 1 for an exclusive lock, up to 65,535 for a
     /// semaphore. If holders disagree, the smallest limit applies. Default: 0, for not set.

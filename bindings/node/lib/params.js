@@ -10,8 +10,8 @@
  *   Default: 30.
  * @property {number | undefined} [deadline] A limit on the wait for the grant, which is not rounded and also
  *   applies to an unresponsive server. The acquire is then cancelled, and rejects with `TicketTimeout`, or with
- *   `TicketNotConnected` if no server is responding. `wait` still applies. Renewing the late grant of a `hold`, or
- *   checking a `holdAtLeast` above 250, can each add up to 5 s. Default: none.
+ *   `TicketNotConnected` if no server is responding. `wait` still applies. Renewing the late grant of a `hold`
+ *   can add up to 5 s. Default: none.
  * @property {boolean | undefined} [resolve] Verifies an acquire that got no response, and starts a new one if it was not
  *   granted. The call then rejects with `TicketIndeterminate` only if the verification fails. Default: `false`.
  * @property {number | undefined} [lease] The lease TTL, 1 to 250, after which the server releases the lock. It should
@@ -24,8 +24,7 @@
  *   with less is released. Default: no minimum.
  * @property {number | undefined} [holdAtLeast] Keeps the lock held for this long after the grant, up to the server's
  *   `--max-hold`, so that a short scheduled job runs only once. The server defers an earlier release, even if the process
- *   exits. A shorter `lease` is raised to it, up to 250. A longer minimum fails with `TicketUnsupported` unless the server
- *   has feature level 6. Default: 0.
+ *   exits. A shorter `lease` is raised to it, up to 250. Default: 0.
  * @property {AbortSignal | undefined} [signal] Aborting the signal rejects the acquire with the signal's reason. The
  *   waiter leaves the queue, and a late grant is released.
  */

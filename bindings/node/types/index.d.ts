@@ -624,8 +624,8 @@ export type AcquireOptions = {
     /**
      * A limit on the wait for the grant, which is not rounded and also
      * applies to an unresponsive server. The acquire is then cancelled, and rejects with `TicketTimeout`, or with
-     * `TicketNotConnected` if no server is responding. `wait` still applies. Renewing the late grant of a `hold`, or
-     * checking a `holdAtLeast` above 250, can each add up to 5 s. Default: none.
+     * `TicketNotConnected` if no server is responding. `wait` still applies. Renewing the late grant of a `hold`
+     * can add up to 5 s. Default: none.
      */
     deadline?: number | undefined;
     /**
@@ -656,8 +656,7 @@ export type AcquireOptions = {
     /**
      * Keeps the lock held for this long after the grant, up to the server's
      * `--max-hold`, so that a short scheduled job runs only once. The server defers an earlier release, even if the process
-     * exits. A shorter `lease` is raised to it, up to 250. A longer minimum fails with `TicketUnsupported` unless the server
-     * has feature level 6. Default: 0.
+     * exits. A shorter `lease` is raised to it, up to 250. Default: 0.
      */
     holdAtLeast?: number | undefined;
     /**

@@ -50,8 +50,7 @@ impl TicketBroker {
     /// `InsufficientLease`.
     ///
     /// `hold_at_least` keeps the lock held for that long after its grant, up to the server's `--max-hold`,
-    /// even if it is released earlier and the process exits. Above 250, the acquire fails with
-    /// `Unsupported` unless the server has feature level 6.
+    /// even if it is released earlier and the process exits.
     ///
     /// The lock is not reentrant: its holder queues like any other caller. An invalid duration fails
     /// immediately; all other errors are reported by the returned acquire.

@@ -86,8 +86,9 @@ impl Client {
         self.request(|| Ok(Operation::Acquire(key, args.check()?)))
     }
 
-    /// Like [`acquire`](Self::acquire), but ignores `args.wait`: only `args.deadline` limits the wait. Below
-    /// feature level 4, it queues again every 255 s. The call has no [position](super::Call::position).
+    /// Like [`acquire`](Self::acquire), but ignores `args.wait`: only `args.deadline` limits the wait. If the server
+    /// cannot extend a wait, it queues again every 255 s. The call has no
+    /// [position](super::Call::position).
     pub fn acquire_unbounded(&self, key: String, args: AcquireArgs) -> Request {
         self.request(|| {
             let args = AcquireArgs { wait: 0.0, ..args }.check()?;

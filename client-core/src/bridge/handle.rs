@@ -311,9 +311,8 @@ impl Handle {
         drop(self.end_locks(EndKind::Discard));
     }
 
-    /// Ends a block, and defers the release by `delay` seconds, in the background. After a loss, the leases expire
-    /// instead. If the server cannot defer it, the locks stay auto-renewed for that time, or until a stop request.
-    /// Does nothing else while another block is running.
+    /// Ends a block, and defers the release by `delay` seconds, in the background. After a loss, or if the server
+    /// cannot defer the release, the leases expire instead. Does nothing else while another block is running.
     ///
     /// # Errors
     /// `InvalidInput`. `NotHeld` or `Forked` unless the locks are [owned](Self::is_owned).

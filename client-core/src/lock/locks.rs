@@ -142,7 +142,7 @@ impl Locks {
 
     /// The part of a start that can need the server. The bridge runs it on the client thread.
     pub(crate) async fn prepare(&self, min_hold: Duration) -> Result<(), TicketError> {
-        self.first().check_min_hold_support(min_hold).await?;
+        self.first().check_min_hold_support(min_hold)?;
         let Some(renewal) = self.holder().renew_late_grant() else { return Ok(()) };
         renewal.await.map_err(|error| start_error(self.tickets(), error))
     }

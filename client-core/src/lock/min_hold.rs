@@ -5,55 +5,21 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{FutureExt as _, join_all};
-use ticketing_protocol::{Extensions, RejectCode};
 use tokio::sync::oneshot;
 
-use crate::connection::Response;
 use crate::lease::holder::{Holder, Lease};
 use crate::lock::end::PendingEnd;
 use crate::lock::release::ReleaseJob;
 use crate::operation::error::{Cause, TicketError};
 use crate::operation::input::MAX_LEASE;
-use crate::session::Kind;
 use crate::state::lifecycle::{Lifecycle, ReleaseStep};
-use crate::state::quota::{Permit, QuotaClass, RELEASE_TIMEOUT, Release};
+use crate::state::quota::{Permit, QuotaClass, Release};
 use crate::system::clock::nanos;
 
 /// The pause after a deferred release that has failed without a response.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 impl Lease {
-    /// Fails unless the server that granted the lock with these `extensions` can enforce `min_hold`, so that no work
-    /// starts without it.
-    pub(crate) async fn check_min_hold_support(
-        &self,
-        extensions: Extensions,
-        min_hold: Duration,
-    ) -> Result<(), TicketError> {
-        if !min_hold.is_zero() && !extensions.has(Extensions::DEFERRALS) {
-            return Err(self.error(Cause::DeferralUnsupported));
-        }
-        if min_hold <= MAX_LEASE {
-            return Ok(());
-        }
-        // A cluster whose upgrade is unfinished rejects a delay that no lease covers. The greeting cannot show that,
-        // because the feature level rises while sessions are open.
-        let shared = &self.holder.shared;
-        let permit = shared.quotas.admit_unbounded(QuotaClass::Renewal);
-        let release_at = shared.now().saturating_add(RELEASE_TIMEOUT).saturating_add(nanos(min_hold));
-        // No grant has token 0, so the request changes nothing.
-        let probe = Kind::DeferRelease { token: 0, release_at };
-        // Boxed, so that the future of every other acquire stays small.
-        let response = Box::pin(self.retry(probe, permit));
-        Err(self.error(match response.await {
-            Ok(Response::NotHeld) => return Ok(()),
-            Ok(Response::Rejected(RejectCode::FORBIDDEN)) => Cause::Forbidden,
-            Ok(_) => Cause::UpgradeUnfinished,
-            Err(Cause::ReleaseUnconfirmed { why, .. }) => Cause::DeferralSupportUnknown(why),
-            Err(cause) => cause,
-        }))
-    }
-
     /// Starts a release that takes effect at the time `at`. It continues if the future of its outcome is dropped, and a
     /// close waits for its `permit`. `is_block_end` says whether the outcome must reveal a loss.
     pub(super) fn defer_release(
@@ -136,22 +102,9 @@ impl Holder {
         let deferrals =
             join_all(self.leases().filter(|lease| is_protected || at >= lease.expiry()).map(defer));
         async move {
-            let must_release = match TicketError::merge(deferrals.await) {
-                Err(error) if error.is_unsupported() => self.keep_until(at, &error).await,
-                result => {
-                    log_failure(result);
-                    false
-                }
-            };
-            drop(PendingEnd::new(Cow::Owned(self), |it, now| it.end_lingering(now, must_release)));
+            log_failure(TicketError::merge(deferrals.await));
+            drop(PendingEnd::new(Cow::Owned(self), Lifecycle::end_lingering));
         }
-    }
-
-    /// Keeps the locks renewed until the time `at`, because the server has rejected their deferral. The work has already
-    /// run, so it is too late to fail the call. Returns `false` after a stop request or a loss.
-    async fn keep_until(&self, at: u64, rejection: &TicketError) -> bool {
-        tracing::warn!(error = %rejection, "minimum hold ends with the lease if this process exits");
-        self.shared.within(Some(self.shared.left(at)), self.monitor().lost()).await.is_none()
     }
 }
 

@@ -119,8 +119,11 @@ impl Ticket {
     }
 
     /// Fails unless the server can enforce `min_hold`.
-    pub(crate) async fn check_min_hold_support(&self, min_hold: Duration) -> Result<(), TicketError> {
-        self.lease.check_min_hold_support(self.extensions, min_hold).await
+    pub(crate) fn check_min_hold_support(&self, min_hold: Duration) -> Result<(), TicketError> {
+        if min_hold.is_zero() || self.extensions.has(Extensions::DEFERRALS) {
+            return Ok(());
+        }
+        Err(self.lease.error(Cause::DeferralUnsupported))
     }
 
     /// Sets a minimum hold, counted from the grant, that the server or the lease is known to cover.
@@ -326,11 +329,11 @@ impl Ticket {
     /// that is never released expires with its lease.
     ///
     /// # Errors
-    /// `Unsupported` if the server cannot defer a release, or if `duration` exceeds 250 s and the cluster's upgrade is
-    /// unfinished. `InvalidInput`, `Closed`, or the errors of [`renew`](Ticket::renew).
+    /// `Unsupported` if the server cannot defer a release. `InvalidInput`, `Closed`, or the errors of
+    /// [`renew`](Ticket::renew).
     pub async fn hold_at_least(&self, duration: Duration) -> Result<(), TicketError> {
         check_min_hold(duration)?;
-        self.check_min_hold_support(duration).await?;
+        self.check_min_hold_support(duration)?;
         let covered = duration.min(MAX_LEASE);
         let needs_renewal = covered > Duration::from_secs(self.params.lease_secs.into());
         let granted_at = self.holder().acquisition.read(Lifecycle::granted_at);

@@ -219,8 +219,6 @@ pub(crate) enum Cause {
         "server does not support adoption (protocol extension 9): upgrade it, or enable renewal (--max-hold)"
     )]
     AdoptionUnsupported,
-    #[error("no server confirmed within 5 s that it supports a minimum hold above 250 s")]
-    DeferralSupportUnknown(#[source] Option<Arc<At<ConnectionError>>>),
     #[error(
         "server does not support shared locks, semaphores or waits above 255 s (protocol extension 4): \
          upgrade it"
@@ -286,7 +284,6 @@ impl Cause {
             | Self::DeadlineUnanswered
             | Self::DeadlineUnsent
             | Self::WaitUnanswered
-            | Self::DeferralSupportUnknown(_)
             | Self::RenewalUnconfirmed(_)
             | Self::AdoptionUnconfirmed(_)
             | Self::DeclarationUnconfirmed(_) => ErrorKind::NotConnected,

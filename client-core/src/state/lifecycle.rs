@@ -587,12 +587,12 @@ impl Lifecycle {
         Ok(())
     }
 
-    /// Ends the lingering. Unless the client `must_release` the locks now, the server ends them.
-    pub(crate) fn end_lingering(&mut self, now: Moment, must_release: bool) -> Result<EndStep, NotEnded> {
+    /// Ends the lingering. The server ends the locks, after the deferral or with their leases.
+    pub(crate) fn end_lingering(&mut self, now: Moment) -> Result<EndStep, NotEnded> {
         if self.stage == LockStage::Lingering {
             self.stage = LockStage::Running(1);
         }
-        self.end(if must_release { EndKind::Discard } else { EndKind::Detach }, now)
+        self.end(EndKind::Detach, now)
     }
 
     /// The step after [`EndStep::Confirm`].

@@ -208,16 +208,16 @@ async fn a_hold_starts_with_twice_its_notice_or_not_at_all() {
     }
 }
 
-/// The delay is known only after the work, so a server that cannot defer the release must not shorten it.
+/// The delay is known only after the work, so the call cannot fail first on a server without deferrals.
 #[tokio::test(start_paused = true)]
-async fn a_delayed_exit_outlasts_the_lease_with_or_without_deferrals() {
-    for extensions in [Extensions::RENEWALS, Behaviour::default().extensions] {
+async fn a_delayed_exit_outlasts_the_lease_or_leaves_it_to_expire() {
+    for (extensions, held_secs) in [(Extensions::RENEWALS, 10), (Behaviour::default().extensions, 100)] {
         let server = LockServer::simulated(Behaviour { extensions, secret: None });
         let client = Client::simulated(builder().address(&server.address)).unwrap();
         let block = granted(&hold(&client, 0.0, 10.0).submit()).await;
         block.enter().unwrap();
         block.exit_after(100.0).unwrap();
-        sleep(secs(99)).await;
+        sleep(secs(held_secs - 1)).await;
         assert_eq!(server.counts().held, 1, "{extensions:?}");
         sleep(secs(2)).await;
         assert_eq!(server.counts().held, 0, "{extensions:?}");

@@ -141,9 +141,9 @@ class TicketBroker:
         - `shared`, `limit`: a read lock, or one of `limit` permits (1 to 65,535). Each needs a single key.
         - `min_remaining`: rejects a grant with less of its lease left.
         - `hold_at_least`: the lock stays held for this long after the grant, up to the server's `--max-hold`, even if the
-          block ends earlier and the process exits. Above 250 s, a server below feature level 6 causes `TicketUnsupported`.
-        - `deadline`: an unrounded limit on the wait, also if the server does not respond. Renewing a late grant, or
-          checking a `hold_at_least` above 250 s, can each add up to 5 s.
+          block ends earlier and the process exits.
+        - `deadline`: an unrounded limit on the wait, also if the server does not respond. Renewing a late grant
+          can add up to 5 s.
         - `stop`: a `StopEvent` that cancels the wait, or signals the running block.
 
         A loss or a stop request, such as `close`, cancels an async block. A thread must check `ticket.should_stop()`.
@@ -237,7 +237,7 @@ class TicketBroker:
 
         `deadline` is an unrounded limit on the wait, also if the server does not
         respond. The call then raises `TicketTimeout`, or `TicketNotConnected` if no server is
-        responding. `wait` still applies. Checking a `hold_at_least` above 250 s can add up to 5 s.
+        responding. `wait` still applies.
 
         With `resolve=True`, an acquire without a response is verified, and replaced by a new one if
         it was not granted. `TicketIndeterminate` is then raised only if the verification fails.
@@ -255,7 +255,7 @@ class TicketBroker:
         - `TicketIndeterminate`: the request was sent but no response arrived. See its `verify`.
         - `TicketInsufficientLease`: the grant arrived too late to be useful, and was released
         - `TicketInvalidInput`, `TicketClientCapacity`, `TicketClosed`: nothing was sent
-        - `TicketUnsupported`: a share or a wait above 255 s needs feature level 4 on the servers
+        - `TicketUnsupported`: the servers are too old for one of the options
         - `TicketAuthError`, `TicketTlsError`, `TicketWrongDomain` (the configuration
           errors): every connection fails for that reason
         """

@@ -199,7 +199,7 @@ impl World {
                 Err(why) => self.blocks -= usize::from(why == NotEnded::Nested),
             },
             Event::EndLingering if self.machine.stage == LockStage::Lingering => {
-                let step = self.machine.end_lingering(now, false);
+                let step = self.machine.end_lingering(now);
                 self.require(step == Ok(EndStep::Expire), "no release follows a deferral");
                 self.has_ended = true;
             }

@@ -116,11 +116,10 @@ module Ticketing
     # leases, raises Unsupported.
     #
     # +hold_at_least+ keeps the lock held for that long after its grant, up to the server's <tt>--max-hold</tt>, even if
-    # it is released earlier and the process exits. Above 250 seconds, this raises Unsupported unless the server has
-    # feature level 6.
+    # it is released earlier and the process exits.
     #
     # +deadline+ is an unrounded limit on the wait, in seconds, which also applies to an unresponsive server. Renewing
-    # the late grant of a #hold, or checking a +hold_at_least+ above 250, can each add up to 5 s. +resolve+
+    # the late grant of a #hold can add up to 5 s. +resolve+
     # verifies an acquire that got no response, and starts a new one if it was not granted. A +cancellation+ lets
     # another thread withdraw the waiter or ask the block to stop; see Cancellation.
     #

@@ -35,8 +35,7 @@ public final class AcquireOptions {
     }
 
     /**
-     * Sets the maximum time in the queue, at most 24 hours. Zero is a single attempt. Above 255 s, the acquire fails
-     * with {@code UNSUPPORTED} unless the cluster has feature level 4.
+     * Sets the maximum time in the queue, at most 24 hours. Zero is a single attempt.
      */
     public AcquireOptions withWait(Duration wait) {
         return with("wait", requireNonNull(wait, "wait"));
@@ -55,8 +54,6 @@ public final class AcquireOptions {
     /**
      * Keeps the lock held for this long after the grant, up to the server's {@code --max-hold}. The server defers an
      * earlier release, even if this process exits. A shorter lease is raised to this time, up to 250 s.
-     *
-     * <p>Above 250 s, the acquire fails with {@code UNSUPPORTED} unless the server has feature level 6.
      */
     public AcquireOptions withHoldAtLeast(Duration time) {
         return with("hold_at_least", requireNonNull(time, "time"));
@@ -96,7 +93,7 @@ public final class AcquireOptions {
     /**
      * Cancels the acquire this long after the call, even if the server is unresponsive. It then fails with
      * {@code TIMEOUT}, or {@code NOT_CONNECTED} if no server is responding. The wait still applies. Default: none.
-     * Renewing the late grant of a hold, or checking a minimum hold above 250 s, can each add up to 5 s.
+     * Renewing the late grant of a hold can add up to 5 s.
      */
     public AcquireOptions withDeadline(Duration deadline) {
         return with("deadline", requireNonNull(deadline, "deadline"));

@@ -12,7 +12,7 @@ import org.jspecify.annotations.Nullable;
 /**
  * A {@linkplain TicketBroker#hold hold} as a reentrant {@link Lock} that a thread owns, for code that locks and
  * unlocks in separate methods. All views of one key from one client are the same lock. Threads wait in the server's
- * FIFO queue, through failovers and outages. Below feature level 4, they queue again every 255 s.
+ * FIFO queue, through failovers and outages.
  *
  * <p>Unlike a local lock, this one can be lost. Re-entry then throws the {@linkplain LockHandle#checkHeld loss}, and
  * the thread must still unlock its earlier holds. Acquire errors other than a timeout are also thrown. A loss is

@@ -263,8 +263,7 @@ public abstract sealed class LockHandle implements AutoCloseable permits Ticket,
      * Returns immediately, and has the server release the locks after a delay, which {@code --max-hold} caps. The delay
      * still applies after the client has closed.
      *
-     * <p>If the server rejects the deferral, as it does above 250 s without feature level 6, the client logs a warning
-     * and auto-renews during the delay. Closing the client then leaves the leases to expire.
+     * <p>If the server rejects the deferral, the client logs a warning, and leaves the leases to expire.
      *
      * @param delay if zero or negative, this is {@link #close}
      * @throws TicketException {@code NOT_HELD} after a loss, like {@code close}

@@ -345,8 +345,7 @@ public final class TicketBroker implements AutoCloseable {
      * <p>The ticket is the leadership. It is auto-renewed until it is lost or closed, and closing it resigns, or throws
      * after a loss. Stop the leader's work on a {@linkplain LockHandle#onLoss loss}, and fence its writes with the token.
      *
-     * @throws TicketException {@code TIMEOUT} if the wait elapsed, {@code UNSUPPORTED} below feature level 4, or
-     *     another {@linkplain Kind acquire error}
+     * @throws TicketException {@code TIMEOUT} if the wait elapsed, or another {@linkplain Kind acquire error}
      */
     public Ticket campaign(String name, String value, CampaignOptions options) throws InterruptedException {
         return campaignCall(name, value, options).await();

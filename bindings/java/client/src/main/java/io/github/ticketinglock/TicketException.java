@@ -44,7 +44,7 @@ public final class TicketException extends RuntimeException {
         CLIENT_CAPACITY(true),
         /** The client is closed. */
         CLOSED(false),
-        /** The server lacks a required protocol extension, or the cluster a required feature level. */
+        /** The server lacks a required protocol extension, or its cluster needs an upgrade. */
         UNSUPPORTED(false),
         /** A bug in this library. The outcome of the call is unknown. */
         INTERNAL(false);
