@@ -42,7 +42,7 @@ impl Queue {
                 drop(CALLS.take(id));
                 Some(Event { tag, ..caught(|| Event::of(output?)).unwrap_or_else(Event::failed) })
             }
-            bridge::Event::Log { level, message } => {
+            bridge::Event::Log { level, message, .. } => {
                 let (log_level, _) = LEVELS.into_iter().find(|&(_, known)| known == level)?;
                 Some(Event { log_level, ..Event::failed(Failure::new(TICKETING_OK, message)) })
             }

@@ -14,7 +14,7 @@
  * @property {(lock: object, remaining: number) => string} formatGrant
  * @property {() => object} newWatch
  * @property {(settings: object, deliver: () => void) => any} start A `Core`, or a `Failure`.
- * @property {() => string | null} takeWarning
+ * @property {() => [code: string, message: string] | null} takeWarning
  * @property {new () => Core} Core
  * @property {() => { address: string, stop(): void }} startLocalServer
  *

@@ -6,9 +6,6 @@ const native = require('./native.js');
 /** @type {ErrorConstructor} `emitWarning` rejects the errors of another realm, such as the one in which Jest runs a test. */
 const HostError = vm.runInThisContext('Error');
 
-// A reconnect is routine, and `keep` emits the other warning with its own code.
-const OMITTED = /^(connection failed|keep time of)/;
-
 /**
  * Reports a problem that cannot be returned to a caller as a process warning, which goes to stderr and to
  * `process.on('warning', …)`. Never throws.
@@ -27,9 +24,7 @@ function warn(code, message, cause) {
 
 /** Emits the warnings that the core has logged for any client. */
 function emitCoreWarnings() {
-  for (let message; (message = native.takeWarning()) !== null; ) {
-    if (!OMITTED.test(message)) warn(message.startsWith('election') ? 'TICKETING_ELECTION' : 'TICKETING_CLIENT', message);
-  }
+  for (let warning; (warning = native.takeWarning()) !== null; ) warn(...warning);
 }
 
 module.exports = { emitCoreWarnings, warn };

@@ -46,7 +46,7 @@ pub struct LogRecord {
 
 impl LogRecord {
     pub(crate) fn of(event: Event) -> Option<Self> {
-        let Event::Log { level, message } = event else { return None };
+        let Event::Log { level, message, .. } = event else { return None };
         Some(Self { level: level.as_str().to_ascii_lowercase(), message })
     }
 }

@@ -6,7 +6,7 @@
 use std::sync::{Arc, LazyLock, Mutex, PoisonError, Weak};
 
 use napi_derive::napi;
-use ticketing::bridge::{Event, Level, Queue};
+use ticketing::bridge::{Event, Level, LogTopic, Queue};
 
 use crate::waker::Waker;
 
@@ -27,9 +27,16 @@ pub(crate) fn subscribe(waker: &Arc<Waker>) {
     wakers.push(Arc::downgrade(waker));
 }
 
-/// Removes the oldest warning.
+/// Removes the oldest warning that is not routine, and returns its code and its message.
 #[napi(catch_unwind)]
 #[must_use]
-pub fn take_warning() -> Option<String> {
-    if let Event::Log { message, .. } = QUEUE.drain(1).pop()? { Some(message) } else { None }
+pub fn take_warning() -> Option<(&'static str, String)> {
+    loop {
+        let Event::Log { topic, message, .. } = QUEUE.drain(1).pop()? else { return None };
+        match topic {
+            LogTopic::Routine => {}
+            LogTopic::Election => return Some(("TICKETING_ELECTION", message)),
+            LogTopic::Other => return Some(("TICKETING_CLIENT", message)),
+        }
+    }
 }

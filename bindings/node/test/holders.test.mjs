@@ -94,6 +94,13 @@ test('an elector reports a function that throws, and campaigns again', async (t)
   assert.deepEqual(emitted.map(({ code, cause, detail }) => [code, cause, detail]), [['TICKETING_ELECTION', error, error.stack]]);
 });
 
+test('a warning of the core about an election has the code of elections', async (t) => {
+  const [broker, emitted] = [await start(t), warnings(t)];
+  await broker.elector('k', 'a', () => {}).stop();
+  await until('the warning', () => emitted.length > 0);
+  assert.deepEqual(emitted.map(({ code }) => code), ['TICKETING_ELECTION']);
+});
+
 test('stepDown signals the term, which keeps its lock until it returns, and the elector campaigns again', async (t) => {
   const broker = await start(t);
   const terms = [];

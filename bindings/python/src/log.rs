@@ -3,7 +3,7 @@
 use std::io;
 
 use pyo3::prelude::*;
-use ticketing::bridge::{ErrorInfo, Event, Level, Queue, Request};
+use ticketing::bridge::{ErrorInfo, Event, Level, LogTopic, Queue, Request};
 
 use crate::fork_gate::Gate;
 
@@ -35,14 +35,15 @@ impl LogQueue {
         self.1.wait(py, || self.0.wait(None));
     }
 
-    /// Removes the oldest event, and returns its `logging` level and its message.
-    fn pop(&self) -> Option<(u8, String)> {
-        let Event::Log { level, message } = self.0.drain(1).pop()? else {
+    /// Removes the oldest event, and returns its `logging` level, its message, and whether it is routine.
+    fn pop(&self) -> Option<(u8, String, bool)> {
+        let Event::Log { level, topic, message } = self.0.drain(1).pop()? else {
             self.0.close();
             return None;
         };
         let levels = [(Level::ERROR, 40), (Level::WARN, 30), (Level::INFO, 20)];
-        Some((levels.iter().find(|(known, _)| *known == level).map_or(10, |(_, number)| *number), message))
+        let number = levels.iter().find(|(known, _)| *known == level).map_or(10, |(_, number)| *number);
+        Some((number, message, topic == LogTopic::Routine))
     }
 
     /// Closes the queue once its current events have been popped. A completed call marks that position.

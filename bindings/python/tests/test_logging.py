@@ -59,6 +59,19 @@ def test_a_hold_without_a_server_warns_without_logging_config() -> None:
     assert stdout_of(python(script)).count("no server is available") == 1
 
 
+def test_an_unconfirmed_deferred_release_warns_without_logging_config(server: Server) -> None:
+    script = f"""
+        import os, signal, sys, ticketing
+        sys.stderr = sys.stdout
+        with ticketing.connect("{server.address}") as broker:
+            ticket = broker.acquire_sync("k", hold_at_least=60)
+            os.kill({server.process.pid}, signal.SIGKILL)
+            ticket.release_sync()
+    """
+    output = stdout_of(python(script))
+    assert "deferred release is unconfirmed" in output and "connection failed" not in output
+
+
 def test_failing_or_hanging_handler_does_not_block_the_client(
     broker: ticketing.TicketBroker, server: Server
 ) -> None:

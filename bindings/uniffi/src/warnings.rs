@@ -5,10 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 
-use ticketing::bridge::{Event, Level, Queue, without_signals};
-
-/// A reconnect is routine, and `Kept.warning` returns the other message.
-const OMITTED: [&str; 2] = ["connection failed", "keep time of"];
+use ticketing::bridge::{Event, Level, LogTopic, Queue, without_signals};
 
 /// Only foreign calls lock this. They hold Ruby's GVL, so a fork never finds it locked.
 static LOG: Mutex<Option<Arc<Log>>> = Mutex::new(None);
@@ -63,8 +60,8 @@ impl Log {
     fn print(&self, write: fn(&str)) {
         let _writing = self.writing.lock();
         for event in self.queue.drain(usize::MAX) {
-            if let Event::Log { message, .. } = event
-                && !OMITTED.iter().any(|prefix| message.starts_with(prefix))
+            if let Event::Log { topic, message, .. } = event
+                && topic != LogTopic::Routine
             {
                 write(&format!("ticketing: {message}\n"));
             }

@@ -9,6 +9,7 @@ use tracing::{Event, Level, Metadata, Subscriber};
 
 use super::queue::{Inner, Queue};
 use crate::system::fork::ForkSafeMutex;
+use crate::types::log_topic::LogTopic;
 
 static SUBSCRIPTIONS: ForkSafeMutex<Vec<(Weak<Inner>, Level)>> = ForkSafeMutex::new(Vec::new());
 
@@ -37,12 +38,12 @@ impl Subscriber for Forward {
     }
 
     fn event(&self, event: &Event<'_>) {
-        let level = *event.metadata().level();
+        let (level, topic) = (*event.metadata().level(), LogTopic::of(event.metadata()));
         let mut text = Text::default();
         event.record(&mut text);
         for (queue, _) in SUBSCRIPTIONS.with(|all| all.clone()).iter().filter(|(_, max)| level <= *max) {
             if let Some(queue) = queue.upgrade() {
-                queue.log(level, format!("{}{}", text.message, text.fields));
+                queue.log(level, topic, format!("{}{}", text.message, text.fields));
             }
         }
     }

@@ -88,3 +88,4 @@ pub use crate::lock::locks::Locks;
 pub use crate::operation::input::{MAX_KEY_LIST, MULTI_LOCK_KEYS};
 pub use crate::system::fork::{ForkGuard, fork_generation};
 pub use crate::system::threads::{block_on, without_signals};
+pub use crate::types::log_topic::LogTopic;

@@ -18,6 +18,7 @@ use crate::runtime::{Embedded, after_batch};
 use crate::system::fork::ForkGuard;
 use crate::system::mutex::Mutex;
 use crate::system::wakeup::Wakeup;
+use crate::types::log_topic::LogTopic;
 
 /// Log events beyond this number are dropped. Completions are bounded by the reader's own submissions.
 const MAX_LOG_EVENTS: usize = 1024;
@@ -37,6 +38,8 @@ pub enum Event {
     Log {
         /// The severity.
         level: Level,
+        /// The class of the event. Select events by this, and never by their message.
+        topic: LogTopic,
         /// The message, followed by its fields as `name=value`.
         message: String,
     },
@@ -212,7 +215,7 @@ impl Queue {
 }
 
 impl Inner {
-    pub(super) fn log(self: &Arc<Self>, level: Level, mut message: String) {
+    pub(super) fn log(self: &Arc<Self>, level: Level, topic: LogTopic, mut message: String) {
         let Some(mut state) = self.open_state() else { return };
         if state.log_events >= MAX_LOG_EVENTS {
             state.dropped_log_events += 1;
@@ -222,7 +225,7 @@ impl Inner {
             message += &format!(" ({dropped} earlier log messages were dropped)");
         }
         state.log_events += 1;
-        self.push(state, Event::Log { level, message });
+        self.push(state, Event::Log { level, topic, message });
     }
 
     pub(super) fn signal(self: &Arc<Self>, tag: u64) {

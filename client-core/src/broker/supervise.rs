@@ -19,6 +19,7 @@ use super::loan::Loan;
 use super::shared::Shared;
 use crate::connection::{Command, Dialled, SessionHandle, Stream};
 use crate::types::connection_error::{At, ConnectionError, chain};
+use crate::types::log_topic::ROUTINE;
 
 /// A session must last this long to reset the backoff.
 const HEALTHY_AFTER: Duration = Duration::from_secs(1);
@@ -184,7 +185,12 @@ fn report(why: &At<ConnectionError>, failures: u32, warns: bool) {
     if matches!(why.what, ConnectionError::Retired) {
         tracing::debug!(address = %why.address, reason, "session closed");
     } else if warns {
-        tracing::warn!(address = %why.address, reason, "connection failed; reconnecting in the background");
+        tracing::warn!(
+            name: ROUTINE,
+            address = %why.address,
+            reason,
+            "connection failed; reconnecting in the background"
+        );
     } else {
         tracing::debug!(address = %why.address, reason, failures, "reconnect failed");
     }

@@ -18,6 +18,7 @@ use crate::state::lifecycle::{Lifecycle, RenewalStep, StartError};
 use crate::state::quota::QuotaClass;
 use crate::system::clock::nanos;
 use crate::system::threads::yield_now;
+use crate::types::log_topic::ROUTINE;
 use crate::types::loss_reason::LossReason;
 
 /// Delay between renewal attempts, or a tenth of the lease if that is shorter.
@@ -77,7 +78,8 @@ impl Holder {
             secs(&up_to),
             secs(&max_hold)
         );
-        tracing::warn!(key = self.acquisition.locks.first().map(|lock| &*lock.key), "{warning}");
+        let key = self.acquisition.locks.first().map(|lock| &*lock.key);
+        tracing::warn!(name: ROUTINE, key, "{warning}");
         Ok(Some(warning.into()))
     }
 

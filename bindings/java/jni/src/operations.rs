@@ -195,7 +195,7 @@ fn loss_reason(handle: u64) -> Option<LossReason> {
 
 /// Appends the name of a `System.Logger.Level`, and the message.
 fn put_log(reply: Reply, event: Event) -> Reply {
-    let Event::Log { level, message } = event else { return reply };
+    let Event::Log { level, message, .. } = event else { return reply };
     reply.put(if level == Level::WARN { "WARNING" } else { level.as_str() }).put(message.as_str())
 }
 

@@ -15,19 +15,6 @@ from ._ticketing import LogQueue, install_fork_gate, set_python_forking
 
 logger = logging.getLogger("ticketing")
 
-#: Without a handler, `logging` prints warnings to stderr. Disconnects would be noise there, but these need action.
-ALWAYS_LOGGED = (
-    "no server is available",
-    "minimum hold",
-    "election",
-    "end of a hold",
-    "lock was lost",
-    "client closed during a critical section",
-    "cannot reload credential file",
-    "credential file",
-    "system randomness",
-)
-
 if sys.platform != "win32":
     install_fork_gate()
     os.register_at_fork(before=partial(set_python_forking, True), after_in_parent=partial(set_python_forking, False))
@@ -57,9 +44,13 @@ class LogForwarder:
                 self._queue.wait()
             else:
                 wait_readable(self._queue.fileno(), is_daemon=True)
-            if (record := self._queue.pop()) and (logger.hasHandlers() or record[1].startswith(ALWAYS_LOGGED)):
+            if not (record := self._queue.pop()):
+                continue
+            level, message, is_routine = record
+            # Without a handler, `logging` prints warnings to stderr, where a routine one would be noise.
+            if not is_routine or logger.hasHandlers():
                 try:
-                    logger.log(record[0], "%s", record[1])
+                    logger.log(level, "%s", message)
                 except BaseException as error:
                     # A failing handler must not stop forwarding, and there is no caller to report it to.
                     forward_exit(error)

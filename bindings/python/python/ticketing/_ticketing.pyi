@@ -224,9 +224,9 @@ class LogQueue:
         Closes the queue once its current events have been popped. A completed call marks that position.
         """
     def is_closed(self, /) -> bool: ...
-    def pop(self, /) -> tuple[int, str] | None:
+    def pop(self, /) -> tuple[int, str, bool] | None:
         """
-        Removes the oldest event, and returns its `logging` level and its message.
+        Removes the oldest event, and returns its `logging` level, its message, and whether it is routine.
         """
     def wait(self, /) -> None:
         """
