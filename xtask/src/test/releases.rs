@@ -1,4 +1,4 @@
-//! Checks the upgrade from earlier releases, which are built from the git history.
+//! Checks the upgrade from earlier releases. Two of their servers are built from the git history.
 
 use std::env::consts::EXE_SUFFIX;
 use std::fs;
@@ -13,18 +13,11 @@ use crate::{cargo, paths};
 /// The chaos tests that need the servers of [`RELEASES`], as a nextest filterset.
 pub(crate) const UPGRADE_TESTS: &str = "binary(=chaos) & test(upgrade::)";
 
-/// The releases whose stored data must open, oldest first. `tests/server/chaos/tests/upgrade.rs` describes each.
-const RELEASES: [&str; 11] = [
-    "a623301d9a28e57dd01942ae0f23d382ea1c5391",
-    "b8d98caa4e3464ca26a14ea0634f7126b5e48257",
-    "efcf43e9058ad77931a60bce530d798343374b2b",
-    "ed81651a0eabb1b00d3b9fb274f4b37ef8aa7003",
-    "cae7385e889656da0ef8e56f9fa44c59b7d8cf75",
-    "6c62af6980521eca02e504ae4d34b2934504aa7b",
-    "b48823f8ea55f5c11ebbed2d96b7a5ab6e5ede36",
-    "3292a725e4456dd7f1bc421b9bedac19a78aa6d5",
-    "4af68761d20dfd6df84194f706f3952b34af2666",
+/// The releases whose servers the tests run. The others are tested through the archives in `tests/server/chaos/data`.
+const RELEASES: [&str; 2] = [
+    // 0.7.2, the newest release that cannot share a cluster with this one.
     "a50c0d5385b311e984d6d0f6f6a8bbf29514ff92",
+    // 0.8.0, the latest release.
     "f8e7bd9ff5d81c4291eb55eb5144ac3cc29c5439",
 ];
 
@@ -55,13 +48,11 @@ fn build_server(commit: &str, servers: &Path) -> Result<()> {
     }
     let source = directory.join("source");
     export(commit, &source)?;
-    // The dev profile of the first release is optimized, and therefore slow to build.
-    let (profile, output) = if commit == RELEASES[0] { ("quick", "quick") } else { ("dev", "debug") };
     // The releases have most of their dependencies in common.
     let target = servers.join("target");
     let mut build = cargo::command(["build", "--quiet", "--locked", "--package", "ticketing-server"]);
-    cargo::run(build.args(["--profile", profile]).current_dir(source).arg("--target-dir").arg(&target))?;
-    fs::copy(target.join(output).join(&name), directory.join(name))?;
+    cargo::run(build.current_dir(source).arg("--target-dir").arg(&target))?;
+    fs::copy(target.join("debug").join(&name), directory.join(name))?;
     Ok(())
 }
 

@@ -23,7 +23,6 @@ use tracing::debug;
 
 use crate::node::{Inner, Running, lock};
 use crate::state::observer;
-use crate::state::registry::FEATURE_LEVEL;
 use crate::transport::append::{Append, AppendResponse};
 use crate::transport::vote::Candidacy;
 use crate::types::calls::{Acknowledged, ChunkResponse, Form, Hello, SnapshotChunk, decode, encode, kind};
@@ -165,9 +164,6 @@ impl Handler for PeerConnection {
             }
             kind::RELEASE => {
                 call.reply.send(encode(&RELEASE));
-            }
-            kind::RECORDS => {
-                call.reply.send(encode(&(FEATURE_LEVEL, true)));
             }
             kind::POLICY => {
                 call.reply.send(encode(&*self.inner.policy.borrow()));

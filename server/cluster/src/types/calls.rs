@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::types::raft::{LogId, Member, NodeId, SnapshotMeta, Vote};
 
-/// The kinds of peer calls. The numbers 2, 4, 32 and 33 had other meanings in earlier releases, and must not be reused.
+/// The kinds of peer calls. The numbers 2, 4, 8, 32 and 33 had other meanings in earlier releases, and must not be reused.
 pub(crate) mod kind {
     /// Queries the identity and state of a process. To any process.
     pub(crate) const HELLO: u8 = 1;
@@ -16,9 +16,6 @@ pub(crate) mod kind {
     pub(crate) const FORM_IN_GRACE: u8 = 6;
     /// Queries `--peer-round-trip`, in milliseconds. To any process.
     pub(crate) const ROUND_TRIP: u8 = 7;
-    /// Queries the highest supported feature level, and whether the cluster may use it. To any process. Only nodes of
-    /// 0.7.2 send it, and they would take a failure as level 1.
-    pub(crate) const RECORDS: u8 = 8;
     /// Transfers leadership to the given member, or to the best candidate. To the leader.
     pub(crate) const HAND_OVER: u8 = 9;
     /// Queries the release. To any process.

@@ -36,6 +36,7 @@ pub struct ClusterBuilder {
     env: Vec<(Host, &'static str, OsString)>,
     peer_delay: Option<Duration>,
     program: Option<PathBuf>,
+    under: &'static [&'static str],
     client_secret_file: Option<PathBuf>,
 }
 
@@ -126,6 +127,7 @@ impl Default for ClusterBuilder {
             env: Vec::new(),
             peer_delay: None,
             program: None,
+            under: &[],
             client_secret_file: None,
         }
     }
@@ -192,6 +194,12 @@ impl ClusterBuilder {
         self
     }
 
+    /// Runs each node under a wrapper command, which must preserve the process ID.
+    pub const fn under(mut self, words: &'static [&'static str]) -> Self {
+        self.under = words;
+        self
+    }
+
     /// Starts the nodes, initializes the cluster and waits for a leader.
     pub fn start(&self) -> Cluster {
         self.start_on(Network::new(self.nodes + 1))
@@ -233,7 +241,8 @@ impl ClusterBuilder {
         self.prepare_on(Network::new(self.nodes + 1))
     }
 
-    fn prepare_on(&self, network: Network) -> Cluster {
+    /// Like [`Self::prepare`], on this network.
+    pub fn prepare_on(&self, network: Network) -> Cluster {
         let dir = ClusterDir::create();
         let slots = member_names(self.nodes).collect();
         let peer_proxies =
@@ -260,7 +269,7 @@ impl ClusterBuilder {
     fn node(&self, cluster: &Cluster, index: usize, host: Host) -> Node {
         let slot = &cluster.slots[index];
         let ip = cluster.network.ip(host);
-        let mut builder = Server::builder().program(self.program.clone());
+        let mut builder = Server::builder().program(self.program.clone()).under(self.under);
         if cluster.members.len() > 1 {
             builder = cluster
                 .dir

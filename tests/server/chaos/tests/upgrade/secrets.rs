@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use ticketing_test_support::{Cluster, Raw, wait_until};
 
-use super::V0_7_2;
+use super::releases::LATEST;
 use crate::TIMEOUT;
 
 const TENANTS: &str = "[tenant.shop]\nprefixes = ['shop/']\n\
@@ -76,11 +76,11 @@ fn settles(earlier: &Path, scenario: &[(&str, &str)], parity: usize) {
 
 #[test]
 #[ignore = "requires the servers of earlier releases"]
-fn leadership_settles_in_a_cluster_mixed_with_0_7_2() {
+fn leadership_settles_in_a_cluster_mixed_with_the_latest_release() {
     for parity in [0, 1] {
         std::thread::scope(|scope| {
             for scenario in SCENARIOS {
-                scope.spawn(move || settles(&V0_7_2.server(), scenario, parity));
+                scope.spawn(move || settles(&LATEST.server(), scenario, parity));
             }
         });
     }
