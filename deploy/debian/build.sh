@@ -3,7 +3,7 @@
 #
 #   deploy/debian/build.sh BIN_DIR OUTPUT_DIR [CARGO_DEB_FLAG]...
 #
-# server/Cargo.toml lists the package contents. Requires cargo-deb and help2man.
+# server/Cargo.toml lists the package contents. Requires cargo-deb, dpkg-dev and help2man.
 set -euo pipefail
 bin_dir=$(realpath "$1")
 output_dir=$(realpath "$2")
@@ -26,5 +26,7 @@ mv "$stage/share/doc/ticketing/CHANGELOG.md" "$stage/share/doc/ticketing/changel
 rm "$stage/share/doc/ticketing/LICENSE"
 gzip -9n "$stage"/share/man/man?/*.? "$stage"/share/doc/ticketing/{changelog,UPGRADING.md}
 
-cargo deb --quiet --locked --package ticketing-server --no-build --no-strip --output "$output_dir/" "$@"
+# The dependencies are Debian's libraries. A GCC from elsewhere can put its own libgcc_s first, which no package owns.
+LD_LIBRARY_PATH=/lib/$(dpkg-architecture --query DEB_HOST_MULTIARCH) \
+    cargo deb --quiet --locked --package ticketing-server --no-build --no-strip --output "$output_dir/" "$@"
 rm -r "$stage"

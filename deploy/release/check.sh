@@ -22,7 +22,7 @@ common() { sed '1,/^# The rest of this file/d' "deploy/debian/$1"; }
 diff <(common ticketing-server.service) <(common ticketing-server@.service)
 
 package=$(deploy/debian/build.sh "$bin_dir" "$work" --fast)
-lintian --allow-root --fail-on warning --suppress-tags initial-upload-closes-no-bugs "$package"
+lintian --allow-root --fail-on error,warning --suppress-tags initial-upload-closes-no-bugs "$package"
 
 root=$work/root
 dpkg-deb --extract "$package" "$root"
