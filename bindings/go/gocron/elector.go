@@ -22,7 +22,6 @@ type Elector struct {
 	broker      *ticketing.Broker
 	name, value string
 	options     []ticketing.AcquireOption
-	admitted    jobGoroutines     // by IsLeader, in any term
 	scheduler   *schedulerMonitor // nil without MonitorOption
 
 	mu   sync.Mutex
@@ -45,7 +44,8 @@ func NewElector(broker *ticketing.Broker, name, value string, options ...ticketi
 // returned. A skipped run reports [ErrNotLeader] to a [gocron.AfterLockError] listener.
 //
 // It installs the scheduler's locker, because gocron reports the end of a job only to a locker. A job with its own
-// locker is therefore exempt from the election. Do not combine it with [gocron.WithDistributedElector].
+// locker, or with [gocron.WithDisabledDistributedJobLocker], is therefore exempt from the election. Do not combine it
+// with [gocron.WithDistributedElector].
 func (e *Elector) SchedulerOption() gocron.SchedulerOption {
 	return gocron.WithDistributedLocker(jobTracker{e})
 }
@@ -61,8 +61,7 @@ func (j jobTracker) Lock(context.Context, string) (lock gocron.Lock, err error) 
 }
 
 // Run campaigns until ctx is done. It then admits no more jobs, waits for the running ones while the lease is renewed,
-// resigns, and returns ctx.Err(). With [gocron.WithDistributedElector], that wait continues in the background, so that
-// the caller can shut down the scheduler. The wait also ends if the lock is lost, so closing the client limits it.
+// resigns, and returns ctx.Err(). The wait also ends if the lock is lost, so closing the client limits it.
 //
 // After a loss or a transient error, Run logs a warning and campaigns again. It returns any other error, such as
 // [ticketing.ErrClosed] or [ticketing.ErrUnsupported].
@@ -114,7 +113,6 @@ func (e *Elector) lead(ctx context.Context, ticket *ticketing.Ticket, finish fun
 		}
 	})()
 	t.jobs.Wait()
-	e.waitForAdmitted(ctx, ticket, finish)
 }
 
 // Ticket returns the lock of the current term, or [ErrNotLeader]. gocron cannot interrupt a job when the leadership is

@@ -41,9 +41,7 @@ func startCandidates(t *testing.T, server *ticketingtest.Server, lease time.Dura
 	for i, name := range names {
 		c := &candidate{name: name, broker: server.Connect(t), stopped: make(chan error, 1)}
 		c.elector = ticketinggocron.NewElector(c.broker, election, name, ticketing.Lease(lease))
-		// The candidates alternate between the two ways to install an elector.
-		option := []gocron.SchedulerOption{gocron.WithDistributedElector(c.elector), c.elector.SchedulerOption()}[i%2]
-		scheduler, err := gocron.NewScheduler(option, gocron.WithMonitor(c))
+		scheduler, err := gocron.NewScheduler(c.elector.SchedulerOption(), gocron.WithMonitor(c))
 		must(t, err)
 		_, err = scheduler.NewJob(gocron.DurationJob(10*time.Millisecond), gocron.NewTask(func() { c.runs.Add(1) }))
 		must(t, err)
@@ -87,12 +85,18 @@ func expectLeader(t *testing.T, leader *candidate, followers ...*candidate) {
 	waitForFiveMore(t, leader.name+" runs the job", &leader.runs)
 	for _, follower := range followers {
 		waitForFiveMore(t, follower.name+" skips the job", &follower.skips)
-		expect(t, follower.elector.IsLeader(t.Context()), ticketinggocron.ErrNotLeader)
+		expectNotLeader(t, follower.elector)
 	}
 	observed, err := leader.broker.Leader(t.Context(), election)
 	if err != nil || observed == nil || observed.Value != leader.name {
 		t.Fatalf("got leader %v and error %v, want %s", observed, err, leader.name)
 	}
+}
+
+func expectNotLeader(t *testing.T, elector *ticketinggocron.Elector) {
+	t.Helper()
+	_, err := elector.Ticket()
+	expect(t, err, ticketinggocron.ErrNotLeader)
 }
 
 func expectNoRuns(t *testing.T, candidates ...*candidate) {
@@ -133,7 +137,7 @@ func TestDeposedLeaderStopsRunningJobsAndCampaignsAgain(t *testing.T) {
 	must(t, second.broker.Release(election, ticket.Token()))
 	receive(t, ticket.Context().Done())
 	expect(t, context.Cause(ticket.Context()), ticketing.ErrLost)
-	expect(t, first.elector.IsLeader(t.Context()), ticketinggocron.ErrNotLeader)
+	expectNotLeader(t, first.elector)
 	expectLeader(t, second, first)
 
 	waitForQueue(t, second.broker, 1)
@@ -149,7 +153,7 @@ func TestRunReturnsPermanentErrors(t *testing.T) {
 		ticketinggocron.NewElector(broker, election, ""),
 	} {
 		expect(t, elector.Run(t.Context()), ticketing.ErrInvalidInput)
-		expect(t, elector.IsLeader(t.Context()), ticketinggocron.ErrNotLeader)
+		expectNotLeader(t, elector)
 	}
 }
 
@@ -209,55 +213,6 @@ func TestHungJobBlocksRunOnlyWhileTheLockIsHeld(t *testing.T) {
 			broker.Close()
 			<-t.Context().Done()
 		}), cause)
-	}
-}
-
-func TestDistributedElectorResignsOnlyAfterItsJobs(t *testing.T) {
-	t.Parallel()
-	// The last two modes run their jobs on goroutines that never exit.
-	for mode, option := range map[string]gocron.SchedulerOption{
-		"default":   gocron.WithGlobalJobOptions(),
-		"singleton": gocron.WithGlobalJobOptions(gocron.WithSingletonMode(gocron.LimitModeWait)),
-		"limited":   gocron.WithLimitConcurrentJobs(1, gocron.LimitModeWait),
-	} {
-		for _, cause := range []error{context.Canceled, ticketing.ErrClosed} {
-			t.Run(mode+"/"+cause.Error(), func(t *testing.T) {
-				t.Parallel()
-				server := ticketingtest.Start(t)
-				broker, rival := server.Connect(t), server.Connect(t)
-				elector := ticketinggocron.NewElector(broker, election, "host", ticketing.Lease(250*time.Second))
-				scheduler, err := gocron.NewScheduler(gocron.WithDistributedElector(elector), option)
-				must(t, err)
-				defer scheduler.Shutdown()
-				work, finish := context.WithCancel(t.Context())
-				defer finish()
-				var started atomic.Bool
-				task := gocron.NewTask(func() { started.Store(true); <-work.Done() })
-				_, err = scheduler.NewJob(gocron.DurationJob(100*time.Millisecond), task)
-				must(t, err)
-				scheduler.Start()
-				ctx, stop := context.WithCancel(t.Context())
-				defer stop()
-				stopped := make(chan error, 1)
-				go func() { stopped <- elector.Run(ctx) }()
-				eventually(t, "the job runs", started.Load)
-
-				if cause == context.Canceled {
-					stop()
-				} else {
-					go broker.Close()
-				}
-				expect(t, receive(t, stopped), cause)
-				_, err = rival.Acquire(t.Context(), election, ticketing.Wait(time.Second))
-				expect(t, err, ticketing.ErrTimeout)
-				// A closed client releases only within 5 s, which a slow machine can miss.
-				if cause == context.Canceled {
-					finish()
-					_, err = rival.Acquire(t.Context(), election)
-					must(t, err)
-				}
-			})
-		}
 	}
 }
 

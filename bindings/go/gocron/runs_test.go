@@ -52,7 +52,7 @@ func addJob(t *testing.T, scheduler gocron.Scheduler, name string, when gocron.J
 func TestThreeHostsRunEachFiringOnce(t *testing.T) {
 	t.Parallel()
 	const hosts, firings, interval = 3, 3, 4 * time.Second
-	for _, form := range []string{"locker", "claim", "elector", "distributed elector"} {
+	for _, form := range []string{"locker", "claim", "elector"} {
 		t.Run(form, func(t *testing.T) {
 			t.Parallel()
 			server := ticketingtest.Start(t)
@@ -63,10 +63,9 @@ func TestThreeHostsRunEachFiringOnce(t *testing.T) {
 				locker := ticketinggocron.NewLocker(broker, "app:", interval/2)
 				elector := ticketinggocron.NewElector(broker, election, "host", ticketing.Lease(250*time.Second))
 				scheduler := newScheduler(t, gocron.WithMonitor(&count), map[string]gocron.SchedulerOption{
-					"locker":              gocron.WithDistributedLocker(locker),
-					"claim":               gocron.WithDistributedLocker(locker),
-					"elector":             elector.SchedulerOption(),
-					"distributed elector": gocron.WithDistributedElector(elector),
+					"locker":  gocron.WithDistributedLocker(locker),
+					"claim":   gocron.WithDistributedLocker(locker),
+					"elector": elector.SchedulerOption(),
 				}[form])
 				if form == "claim" {
 					locker.HoldUntilNextRun(scheduler)
