@@ -8,7 +8,7 @@ on:
   workflow_call:
     inputs:
       suites:
-        description: A JSON array of suites, each of which gets a job
+        description: A JSON array of suites, each of which gets a job. An empty name selects the suites of CI
         type: string
         required: true
 

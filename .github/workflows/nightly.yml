@@ -8,7 +8,7 @@ on:
   workflow_call:
     inputs:
       gate:
-        description: Run only the suites of the release gate
+        description: Run only the suites of CI and of the release gate
         type: boolean
         required: true
 
@@ -27,8 +27,12 @@ jobs:
       - uses: ./.github/actions/toolchains
       - id: list
         shell: bash
+        env:
+          # The gate has no suite of CI. An empty name runs all of those in one job.
+          EXTRA: ${{ inputs.gate && '[""]' || '[]' }}
         run: |
-          cargo xtask test --list ${{ inputs.gate && '--gate' || '' }} | grep -o '^[^ ]*' | jq --raw-input --null-input --raw-output '[inputs] |
+          cargo xtask test --list ${{ inputs.gate && '--gate' || '' }} | grep -o '^[^ ]*' |
+              jq --raw-input --null-input --raw-output --argjson extra "$EXTRA" '$extra + [inputs] |
               map(select(startswith("manual-"))) as $host | "host=\($host)", "container=\(. - $host)"' >>"$GITHUB_OUTPUT"
 
   container:

@@ -18,7 +18,7 @@ env:
   TICKETING_PACKAGE_NAME: ${{ vars.TICKETING_PACKAGE_NAME || 'ticketing-lock' }}
 
 jobs:
-  # For both triggers, this runs every suite of the release gate, regardless of recorded passes.
+  # For both triggers, this runs every suite of CI and of the release gate, regardless of recorded passes.
   tests:
     uses: ./.github/workflows/nightly.yml
     with:

@@ -31,7 +31,7 @@ const JAVA: Patterns = &["bindings/java"];
 const CONFORMANCE: Patterns = &["tests/sdk/conformance"];
 /// What the release files are built from.
 const PACKAGED: Patterns = &["bindings", "packages", "deploy"];
-/// The programs outside an SDK's directory that its linters check.
+/// The Go modules outside the SDK's directory are in these.
 const PROGRAMS: Patterns = &["bench/compare", "examples", "tests/release/examples", "tests/sdk"];
 
 #[rustfmt::skip]
@@ -44,21 +44,23 @@ const MANUAL: Patterns = &[
 /// Every file is an input of the other suites.
 #[rustfmt::skip]
 const INPUTS: &[(&str, &[Patterns])] = &[
-    ("sdk-lint", &[PYTHON, NODE, GO, JAVA, PROGRAMS, &["deploy/release", "packages", "tests/release/windows"]]),
-    ("python", &[PYTHON, CONFORMANCE, MANUAL, &["packages/python"]]),
-    ("node", &[NODE, CONFORMANCE, &["packages/node", "docs/concepts", "docs/reference", "docs/sdks"]]),
-    ("go", &[GO, CONFORMANCE, &["docs/sdks"]]),
     ("rust-slow", &[CONFORMANCE, MANUAL, &["*.rs", "deploy", "protocol", "cli", "client-core", "server", "tests/server/adversary"]]),
     ("simulation", &[&["tests/simulation"]]),
+    ("simulation-long", &[&["tests/simulation"]]),
     ("seeded-faults", &[&["tests/simulation", "server"]]),
     ("chaos", &[&["tests/server/chaos", "deploy/monitoring", "docs/operations/load-balancer.md"]]),
+    ("admin-api", &[&["tests/server/admin-api", "docs/openapi.yaml"]]),
     ("status-page", &[&["tests/server/status-page"]]),
     ("instructions", &[&["bench/instructions", "tests/simulation/kernel"]]),
-    ("fencing", &[PYTHON, NODE, GO, JAVA, &["tests/sdk/fencing", "docs/concepts", "docs/reference", "docs/sdks"]]),
-    ("python-frameworks", &[PYTHON, &["docs/sdks"]]),
-    ("node-frameworks", &[NODE, &["tests/sdk/frameworks", "docs/sdks"]]),
-    ("jobs", &[PYTHON, NODE, &["tests/sdk/frameworks", "tests/sdk/jobs", "docs/sdks"]]),
-    ("go-integrations", &[GO, PROGRAMS, &["docs/sdks"]]),
+    ("application", &[&["bindings", "tests/sdk/application"]]),
+    ("fencing", &[PYTHON, NODE, GO, JAVA, &[
+        "tests/sdk/fencing", "docs/concepts/fencing.md", "docs/reference/fence-table.md", "docs/sdks/fencing.md",
+        "docs/sdks/go-integrations.md", "docs/sdks/java.md", "docs/sdks/node.md", "docs/sdks/python-frameworks.md",
+    ]]),
+    ("python-frameworks", &[PYTHON, &["docs/sdks/python-frameworks.md"]]),
+    ("node-frameworks", &[NODE, &["tests/sdk/frameworks", "docs/sdks/node-frameworks.md"]]),
+    ("jobs", &[PYTHON, NODE, &["tests/sdk/frameworks", "tests/sdk/jobs", "docs/sdks/recipes.md"]]),
+    ("go-integrations", &[GO, PROGRAMS, &["docs/sdks/building.md", "docs/sdks/go.md"]]),
     ("spring", &[JAVA, &["docs/sdks/java-integrations.md", "examples/shop/spring/pom.xml"]]),
     ("release", &[PACKAGED, CONFORMANCE, MANUAL, &["tests/release/packages", "tests/sdk/application", "tests/sdk/lifecycle"]]),
     ("packages", &[PACKAGED, MANUAL, &["CHANGELOG.md", "UPGRADING.md", "tests/release/manual", "tests/release/packages"]]),
@@ -68,6 +70,7 @@ const INPUTS: &[(&str, &[Patterns])] = &[
         "bench", "examples", "tests/release/examples", "tests/sdk/fencing", "tests/server/status-page", "docs/concepts",
     ]]),
     ("shops", &[PYTHON, NODE, GO, JAVA, &["packages", "deploy", "examples/shop", "tests/release/examples"]]),
+    ("deploy", &[&["deploy", ".github", "CHANGELOG.md", "UPGRADING.md", "tests/release/manual"]]),
 ];
 
 /// Whether a change of `path`, which is relative to the repository, can change the result of `suite`.
@@ -86,23 +89,24 @@ fn matches(path: &str, pattern: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::super::table::SUITES;
+    use super::super::table::{SUITES, gate};
     use super::*;
     use crate::paths;
 
     /// The suites of the gate that a change of `path` repeats.
     fn repeated(path: &str) -> Vec<&'static str> {
-        let gate = SUITES.iter().filter(|suite| suite.is_in_gate());
-        gate.map(|suite| suite.name).filter(|suite| affects(path, suite)).collect()
+        gate().iter().map(|suite| suite.name).filter(|suite| affects(path, suite)).collect()
     }
 
     #[test]
     fn a_change_repeats_only_the_suites_that_use_the_file() {
         for (path, suites) in [
-            ("CONTRIBUTING.md", "lint rust"),
-            ("bindings/uniffi/ruby/lib/ticketing.rb", "lint rust release packages"),
-            ("docs/operations/load-balancer.md", "lint rust python rust-slow chaos release packages"),
-            ("tests/server/chaos/tests/upgrade.rs", "lint rust rust-slow chaos upgrade rustdoc"),
+            ("CONTRIBUTING.md", ""),
+            ("bindings/uniffi/ruby/lib/ticketing.rb", "application packages release"),
+            ("docs/operations/load-balancer.md", "rust-slow packages chaos release"),
+            ("docs/sdks/c.md", "rust-slow packages release"),
+            ("docs/sdks/python-frameworks.md", "fencing python-frameworks rust-slow packages release"),
+            ("tests/server/chaos/tests/upgrade.rs", "rustdoc upgrade rust-slow chaos"),
         ] {
             assert_eq!(repeated(path).join(" "), suites, "{path}");
         }

@@ -68,8 +68,10 @@ pub(crate) fn suite_names() -> PossibleValuesParser {
 impl Selection {
     /// Without names or `--gate`, selects the suites up to the schedule `default`.
     fn suites(&self, default: Schedule) -> Vec<&'static Suite> {
+        if self.gate {
+            return table::gate();
+        }
         let is_selected = |suite: &&Suite| match &self.names[..] {
-            [] if self.gate => suite.is_in_gate(),
             [] => suite.schedule <= default,
             names => names.iter().any(|name| name == suite.name),
         };

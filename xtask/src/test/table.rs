@@ -16,7 +16,7 @@ pub(super) enum Schedule {
     Ci,
     /// In CI, on the CPU time that the other suites leave idle. Nothing in it may depend on real time.
     Background,
-    /// In the release gate, which also includes the suites of CI, except those of [`REPEATED`].
+    /// In the release gate. A release must also pass CI.
     Release,
     /// On request.
     Periodic,
@@ -33,15 +33,11 @@ pub(super) struct Suite {
     pub(super) run: fn() -> Result<()>,
 }
 
-/// The suites of CI that the gate omits, each with the suite that runs its tests on an optimized build. The suites
-/// `python`, `node` and `go` stay in the gate, because some of their tests need the sources or injected faults.
-const REPEATED: [(&str, &str); 4] =
-    [("simulation-scripts", "simulation"), ("c", "release"), ("java", "release"), ("ruby", "release")];
-
-impl Suite {
-    pub(super) fn is_in_gate(&self) -> bool {
-        self.schedule <= Release && REPEATED.iter().all(|(name, _)| *name != self.name)
-    }
+/// The suites of the release gate. The quickest run first, so that a failure is reported early.
+pub(super) fn gate() -> Vec<&'static Suite> {
+    let mut suites: Vec<_> = SUITES.iter().filter(|suite| suite.schedule == Release).collect();
+    suites.sort_by_key(|suite| suite.minutes);
+    suites
 }
 
 const fn suite(
@@ -83,12 +79,12 @@ pub(super) const SUITES: &[Suite] = &[
         &[ROOT, tools(&["openssl", "less", "sudo"])], rust::test_slow),
     suite("simulation", Release, 8, "Fixed seeds of the cluster in virtual time",
         &[], || rust::simulate("simulation", &["--skip", "many_seeds"])),
-    suite("simulation-long", Periodic, 12, "200 seeds of the simulation",
+    suite("simulation-long", Release, 12, "200 seeds of the simulation",
         &[], || rust::simulate("simulation", &["many_seeds"])),
     suite("seeded-faults", Periodic, 25, "The simulation and the checkers detect injected bugs",
         &[], rust::test_seeded_faults),
     suite("chaos", Release, 18, "Real clusters under process, network and disk faults", CHAOS, rust::test_chaos),
-    suite("admin-api", Periodic, 1, "The server against its OpenAPI document",
+    suite("admin-api", Release, 1, "The server against its OpenAPI document",
         &[WORKSPACE, PYTHON.toolchain()], admin_api::test),
     suite("status-page", Release, 1, "The status page in Chromium",
         &[WORKSPACE, NODE.toolchain(), CHROMIUM], status_page::test),
@@ -99,7 +95,7 @@ pub(super) const SUITES: &[Suite] = &[
         &[C_COMPILERS, C_TOOLS, PYTHON, NODE, GO, JAVA, RUBY], conformance::test_wire_variants),
     suite("lifecycle", Periodic, 15, "Every SDK and adapter through the same endings and host events",
         &[ROOT, PYTHON, NODE, GO, JAVA, RUBY, REDIS], lifecycle::test),
-    suite("application", Periodic, 4, "A service in each language against one cluster, with injected faults",
+    suite("application", Release, 4, "A service in each language against one cluster, with injected faults",
         APPLICATION, || application::test(None).and(application::test_hold(false))),
     suite("application-long", Periodic, 20, "The same with every fault, membership changes and frameworks",
         APPLICATION, || application::test(Some(application::LONG_FORM_EVENTS))),
@@ -141,7 +137,7 @@ pub(super) const SUITES: &[Suite] = &[
         &[PYTHON, PACKAGING, DATABASES], examples::test_shops),
     suite("seat-sale", Periodic, 2, "Small seat sales, with and without fencing",
         &[PYTHON, NODE, GO, JAVA, POSTGRES], demo::test),
-    suite("deploy", Periodic, 2, "Alert rules, the Debian package, the chart, Compose and the workflows",
+    suite("deploy", Release, 2, "Alert rules, the Debian package, the chart, Compose and the workflows",
         &[CONDA, tools(&["help2man", "lintian", "promtool", "shellcheck", "systemd-analyze"])],
         || Report::run(lint::configuration).and(deploy::check())),
 
@@ -172,17 +168,8 @@ pub(super) const SUITES: &[Suite] = &[
 ];
 
 #[test]
-fn the_readme_lists_the_suites_of_the_gate() {
+fn the_readme_lists_the_suites_of_the_gate_in_order() {
     let (_, text) = include_str!("../../../tests/README.md").split_once("A release must pass").unwrap();
     let listed: Vec<_> = text.split_once('.').unwrap().0.split('`').skip(1).step_by(2).collect();
-    let gate = SUITES.iter().filter(|suite| suite.is_in_gate());
-    assert_eq!(listed, gate.map(|suite| suite.name).collect::<Vec<_>>());
-}
-
-#[test]
-fn the_gate_repeats_each_suite_that_it_omits() {
-    for (omitted, repetition) in REPEATED {
-        assert!(SUITES.iter().any(|suite| suite.name == omitted), "{omitted}");
-        assert!(SUITES.iter().any(|suite| suite.name == repetition && suite.is_in_gate()), "{repetition}");
-    }
+    assert_eq!(listed, gate().iter().map(|suite| suite.name).collect::<Vec<_>>());
 }
