@@ -8,7 +8,7 @@ use std::path::Path;
 use std::process::Command;
 
 use clap::ValueEnum as _;
-use ticketing_simulation::{Bug, Count, Mix, Mutant, Script, Setup, Simulator};
+use ticketing_simulation::{Bug, Count, Mix, Mutant, Outcome, Script, Setup, Simulator};
 
 fn simulator() -> Simulator<'static> {
     Simulator(Path::new(env!("CARGO_BIN_EXE_ticketing-simulation")))
@@ -80,6 +80,18 @@ fn a_script_passes_and_replays_to_the_same_trace() {
     let (replay, outcome) = (std::thread::spawn(run), run());
     assert_eq!((&outcome.violations[..], outcome.count.plans), (&[][..], 1));
     assert_eq!(outcome, replay.join().unwrap());
+}
+
+/// openraft reads the clock for some of its logs.
+#[test]
+fn logs_do_not_change_a_run() {
+    let [quiet, verbose] = ["off", "trace"].map(|logs| {
+        let mut run = Command::new(simulator().0);
+        run.args(["--seed=1", "--script=transfer-target-crash", "--json"]).env("RUST_LOG", logs);
+        serde_json::from_slice::<Outcome>(&run.output().unwrap().stdout).unwrap()
+    });
+    assert_ne!(quiet.trace, verbose.trace);
+    assert_eq!(Outcome { trace: Vec::new(), ..quiet }, Outcome { trace: Vec::new(), ..verbose });
 }
 
 #[test]

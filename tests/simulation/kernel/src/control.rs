@@ -31,6 +31,11 @@ pub fn now() -> u64 {
     with(|kernel| kernel.now)
 }
 
+/// Reading a clock normally advances the time. While reads are free, it has no effect on the run.
+pub fn set_free_clock_reads(are_free: bool) {
+    with(|kernel| kernel.are_clock_reads_free = are_free);
+}
+
 /// A hash of all scheduling decisions and all bytes sent so far.
 pub fn digest() -> u64 {
     with(|kernel| std::hash::Hasher::finish(&kernel.digest))

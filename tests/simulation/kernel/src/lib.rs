@@ -31,8 +31,9 @@ mod shims;
 mod types;
 
 pub use control::{
-    connections, digest, finish, now, set_bandwidth, set_blocked, set_buffer_bytes, set_latency, set_loss,
-    set_max_packet, set_name, set_rto_min_supported, set_tap, start, take_oversized_packets,
+    connections, digest, finish, now, set_bandwidth, set_blocked, set_buffer_bytes, set_free_clock_reads,
+    set_latency, set_loss, set_max_packet, set_name, set_rto_min_supported, set_tap, start,
+    take_oversized_packets,
 };
 pub use heap::{Allocator, untracked};
 pub use types::{ConnId, Connection, Host, Io, Lookup, Pid, Side};

@@ -31,6 +31,7 @@ pub(crate) struct Process {
 
 pub(crate) struct Kernel {
     pub(crate) now: u64,
+    pub(crate) are_clock_reads_free: bool,
     pub(crate) rng: StdRng,
     pub(crate) digest: DefaultHasher,
     /// Kernel calls since all threads were last blocked.
@@ -53,6 +54,7 @@ impl Kernel {
         let mut rng = StdRng::seed_from_u64(seed);
         let mut kernel = Self {
             now: 0,
+            are_clock_reads_free: false,
             network: Network::new(StdRng::from_rng(&mut rng)),
             rng,
             digest: DefaultHasher::new(),

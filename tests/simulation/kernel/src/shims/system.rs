@@ -58,7 +58,7 @@ intercept!(
 
     fn clock_gettime(clock: clockid_t, time: *mut timespec) -> c_int {
         let nanos = with(|kernel| {
-            kernel.now += CLOCK_READ_TIME;
+            kernel.now += if kernel.are_clock_reads_free { 0 } else { CLOCK_READ_TIME };
             kernel.machine().read_clock(clock, kernel.now)
         });
         time.write(timespec { tv_sec: (nanos / SECOND) as i64, tv_nsec: (nanos % SECOND) as i64 });
