@@ -54,7 +54,7 @@ impl Operator {
         self.0.spawn("operator".into(), async move {
             let releases = async {
                 while pause(RELEASE_PAUSE, end).await {
-                    tokio::spawn(force_release());
+                    tokio::spawn(force_random_release());
                 }
             };
             tokio::join!(biased; releases, change_policies(directory, end));
@@ -97,24 +97,26 @@ async fn change_policies(directory: Option<PathBuf>, end: Time) {
 }
 
 /// Releases a grant, or repeats the request for one that has ended. Most requests go to the leader.
-async fn force_release() {
-    let started = context::with(|ctx| {
+async fn force_random_release() {
+    let choice = context::with(|ctx| {
         let (key, token) = ctx.ledger.pick_received(&mut ctx.random)?;
         let slot = server::all(|nodes| {
             let leader = nodes.iter().find(|node| node.server.deciding.is_some() && ctx.random.chance(0.8));
             leader.unwrap_or(&nodes[ctx.random.index(nodes.len())]).slot
         });
-        ctx.ledger.forces(token);
-        let op = ctx.record.begins(
-            ctx.now,
-            PROCESS,
-            &key,
-            Call::Release { token: ctx.ledger.acquired_as(token) },
-            None,
-        );
-        Some((key, token, slot, op))
+        Some((key, token, slot))
     });
-    let Some((key, token, slot, op)) = started else { return };
+    if let Some((key, token, slot)) = choice {
+        force_release(&key, token, slot).await;
+    }
+}
+
+/// Sends a forced release to a node. Returns `None` if the response is invalid, which fails the run.
+pub(crate) async fn force_release(key: &str, token: u64, slot: u8) -> Option<Outcome> {
+    let op = context::with(|ctx| {
+        ctx.ledger.forces(token);
+        ctx.record.begins(ctx.now, PROCESS, key, Call::Release { token: ctx.ledger.acquired_as(token) }, None)
+    });
     note(format_args!("forces the release of {token} on node {slot}"));
     let key = percent_encode(key.as_bytes(), NON_ALPHANUMERIC);
     let path = format!("/locks/{key}?token={token}&reason=simulation");
@@ -128,16 +130,16 @@ async fn force_release() {
             Err(AdminError::Refused { status: 503, .. } | AdminError::Unreachable(_)) => {
                 Outcome::Indeterminate
             }
-            Err(error) => return ctx.ledger.fail("Forced release", format!("{path}: {error:?}")),
+            Err(error) => {
+                ctx.ledger.fail("Forced release", format!("{path}: {error:?}"));
+                return None;
+            }
         };
         ctx.ledger.forced(token, outcome);
-        // The history does not contain the client's own request that superseded a grant.
-        let is_unexplained =
-            outcome == Outcome::NotHeld { retried: false } && ctx.ledger.is_superseded(token);
-        ctx.record.ends(
-            ctx.now,
-            op,
-            if is_unexplained { Outcome::NotHeld { retried: true } } else { outcome },
-        );
-    });
+        // An adoption or an attach continues a grant under a new token, and the history knows only the first one. It
+        // would mistake the rejection of a replaced token for a lost lock, so only the ledger checks that response.
+        let is_omitted = outcome == Outcome::NotHeld { retried: false } && ctx.ledger.is_replaced(token);
+        ctx.record.ends(ctx.now, op, if is_omitted { Outcome::NotSent } else { outcome });
+        Some(outcome)
+    })
 }

@@ -8,7 +8,7 @@ use std::sync::{Mutex, PoisonError};
 
 use ticketing_kernel::{ConnId, Connection, Io, Side};
 
-use crate::address::PEER_PORT;
+use crate::address::{ADMIN_PORT, PEER_PORT};
 use crate::client;
 use crate::context;
 use crate::time::{SECOND, Time};
@@ -32,7 +32,8 @@ pub(crate) fn tap(connection: Connection, side: Side, io: Io<'_>) {
             ctx.peer_writes_left = ctx.peer_writes_left.saturating_sub(1);
         });
     }
-    let Some(number) = client::on(connection.client).filter(|_| side == Side::Client) else { return };
+    let has_client_frames = side == Side::Client && connection.port != ADMIN_PORT;
+    let Some(number) = client::on(connection.client).filter(|_| has_client_frames) else { return };
     client::with(number, |ctx, client| {
         let (id, mut wires) = (connection.id, WIRES.lock().unwrap_or_else(PoisonError::into_inner));
         let wire = wires.entry(id).or_insert_with(|| Wire::new(client.who(), id.0));

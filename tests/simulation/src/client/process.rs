@@ -90,6 +90,12 @@ impl Client {
         self.spawn(Tenant::Default, move |worker| worker.run_scripted_set(keys, cancel_after));
     }
 
+    /// Starts an adoption, after which the operator forces the release of the old token on this node.
+    pub(crate) fn start_forced_adoption(&self, ctx: &mut Context, limit: u16, slot: u8) {
+        ctx.default_holds += 1;
+        self.spawn(Tenant::Default, move |worker| worker.run_forced_adoption(limit, slot));
+    }
+
     pub(crate) fn start_probe(&self) {
         self.spawn(Tenant::Default, Worker::probe);
     }

@@ -98,6 +98,11 @@ impl Ledger {
         old.map_or(token, |&old| self.acquired_as(old))
     }
 
+    /// Whether a claim or an adoption has continued this grant under a new token.
+    pub(crate) fn is_replaced(&self, token: u64) -> bool {
+        self.grants.get(&token).is_some_and(|grant| grant.is_replaced)
+    }
+
     /// A leader has responded to a renewal. A deposed one may not know that the grant has ended.
     pub(crate) fn confirms(&mut self, epoch: Option<Epoch>, token: u64) {
         if let Some(grant) = self.grants.get_mut(&token) {

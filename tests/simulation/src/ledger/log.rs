@@ -275,8 +275,12 @@ impl Ledger {
             received_at: 0,
             releases_sent: 0,
             is_claim: instead_of.is_some(),
+            is_replaced: false,
             holder: None,
         };
+        if let Some(replaced) = instead_of.and_then(|token| self.grants.get_mut(&token)) {
+            replaced.is_replaced = true;
+        }
         self.grants.insert(token, grant);
     }
 

@@ -133,6 +133,8 @@ struct Grant {
     /// It replaced a grant that the same owner may still be using, so it may last its whole lease
     /// even if its response was never sent.
     is_claim: bool,
+    /// A claim or an adoption has continued it under a new token.
+    is_replaced: bool,
     /// The client that may act on it, and until when.
     holder: Option<((u8, u32), Time)>,
 }

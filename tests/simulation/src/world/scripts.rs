@@ -192,6 +192,8 @@ pub enum Script {
     DegradedQuorum,
     /// Chained acquires are interrupted by lost connections, failovers and cancellations, and must leak no lock.
     BrokenChains,
+    /// The operator forces the release of a token that an adoption has replaced.
+    ForcedAfterAdoption,
 }
 
 const READER: ScriptedAcquire = ScriptedAcquire {
@@ -209,7 +211,8 @@ const LONG: ScriptedAcquire =
 
 impl Script {
     /// The scripts that last minutes, end the cluster or need an idle one, and therefore run only on request.
-    pub const LONG: [Self; 21] = [
+    pub const LONG: [Self; 22] = [
+        Self::ForcedAfterAdoption,
         Self::BrokenChains,
         Self::DegradedQuorum,
         Self::TenantSecrets,
@@ -431,7 +434,15 @@ impl World {
             Script::TenantSecrets => self.without_loss(|world| world.tenant_secrets(leader)),
             Script::DegradedQuorum => self.degraded_quorum(leader),
             Script::BrokenChains => self.broken_chains(),
+            Script::ForcedAfterAdoption => self.forced_after_adoption(leader),
         }
+    }
+
+    fn forced_after_adoption(&mut self, leader: u8) -> Step {
+        [WRITER.limit, READER.limit].into_iter().try_for_each(|limit| {
+            client::with(0, |ctx, client| client.start_forced_adoption(ctx, limit, leader));
+            self.expect("the adopter releases the lock", 5 * SECOND, |_| partitions::have_holds_returned())
+        })
     }
 
     /// Starts an acquire, and lets it reach the log.

@@ -4,10 +4,13 @@ use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use ticketing::{ErrorKind, PortableGrant, Ticket};
+use ticketing::{AcquireOptions, ErrorKind, PortableGrant, Ticket};
+use ticketing_history::Outcome;
+use tokio::time::sleep;
 
 use super::{End, Worker};
 use crate::client::params::AcquireParams;
+use crate::operator::force_release;
 use crate::tenants::Tenant;
 use crate::trace::note;
 
@@ -40,8 +43,31 @@ impl Worker {
             .map(|(_, grant)| grant)
     }
 
+    /// Adopts its own grant. A forced release of the old token must then be rejected, and leave the lock held.
+    pub(in crate::client) async fn run_forced_adoption(self, limit: u16, slot: u8) {
+        let lease = Duration::from_secs(30);
+        let options = AcquireOptions { wait: lease, lease, min_remaining: None };
+        let ticket = self.broker.acquire_with("script", options).limit(limit).await.expect("a free key");
+        self.accept_hidden(&ticket);
+        let grant = ticket.into_grant();
+        let ticket = self.try_adopt(&grant, lease).await.expect("a current grant");
+        let outcome = force_release(&grant.key, grant.token, slot).await;
+        assert_eq!(outcome, Some(Outcome::NotHeld { retried: false }));
+        // The history's checker would treat an immediate release as concurrent with that request.
+        sleep(Duration::from_secs(1)).await;
+        self.release(ticket).await;
+        self.with(|ctx, _| ctx.default_holds -= 1);
+    }
+
     pub(super) async fn adopt(&mut self, grant: PortableGrant, params: &AcquireParams) -> End {
-        let (lease, token) = (Duration::from_secs(params.lease_secs.into()), grant.token);
+        let lease = Duration::from_secs(params.lease_secs.into());
+        let Some(ticket) = self.try_adopt(&grant, lease).await else { return End::NotGranted };
+        self.use_lock(ticket, params).await;
+        End::Granted
+    }
+
+    async fn try_adopt(&self, grant: &PortableGrant, lease: Duration) -> Option<Ticket> {
+        let token = grant.token;
         if self.with(|ctx, _| ctx.random.chance(0.1)) {
             let mut forged = grant.clone();
             forged.key.push('x');
@@ -50,7 +76,7 @@ impl Worker {
             }
         }
         let fair = self.with(|ctx, _| ctx.fair);
-        let result = self.broker.adopt(&grant, lease).await;
+        let result = self.broker.adopt(grant, lease).await;
         note(format_args!("adopts {token}: {result:?}"));
         self.with(|ctx, client| match &result {
             Ok(ticket) if (ticket.key(), ticket.share()) == (&*grant.key, grant.share) => {
@@ -62,9 +88,6 @@ impl Worker {
             Err(error) if error.kind() == ErrorKind::NotConnected && !fair => {}
             _ => ctx.ledger.fail("Adoption", format!("the adoption of {grant:?} returned {result:?}")),
         });
-        let Ok(ticket) = result else { return End::NotGranted };
-        self.holds_on(&ticket);
-        self.use_lock(ticket, params).await;
-        End::Granted
+        result.ok().inspect(|ticket| self.holds_on(ticket))
     }
 }
