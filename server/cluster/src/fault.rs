@@ -68,6 +68,8 @@ ticketing_engine::faults! {
     OneFollowerCountsAsProgress,
     /// A leader stops its heartbeats during a long restore, although that advances.
     LongRestoreCountsAsHung,
+    /// A vote that a node has learned of from a rejected pre-vote restarts its election timeout.
+    ReportedVoteCountsAsContact,
 }
 
 /// Whether [`Fault::SendsLateGrants`] is active. The server's driver implements it.

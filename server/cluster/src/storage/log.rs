@@ -208,7 +208,10 @@ impl RaftLogStorage<Types> for Log {
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
         self.lock().latest_term = vote.leader_id.term;
         let start = Instant::now();
-        if let Some(detector) = &self.detector {
+        let is_contact =
+            |detector: &FailureDetector| vote.committed || !detector.is_reported(vote.leader_id.term);
+        let contacted = self.detector.as_deref().filter(|detector| is_contact(detector));
+        if let Some(detector) = contacted {
             detector.contact(start);
         }
         match &self.disk {
@@ -216,8 +219,10 @@ impl RaftLogStorage<Types> for Log {
             _ => self.write(Write::Vote(*vote)).await?,
         }
         self.lock().vote = Some(*vote);
-        if let Some(detector) = &self.detector {
+        if let Some(detector) = contacted {
             detector.vote_saved(Instant::now(), start.elapsed());
+        } else if let Some(detector) = &self.detector {
+            detector.reported_vote_saved(Instant::now(), start.elapsed());
         }
         Ok(())
     }

@@ -345,6 +345,7 @@ impl RaftNetworkV2<Types> for Link {
             return Err(unusable("the election timeout has not expired, or this node has just yielded"));
         }
         let mut response = self.request_vote(kind::PRE_VOTE, &request).await?;
+        self.detector.term_reported(response.vote.leader_id.term);
         response.vote_granted &= self.detector.rivals() <= rivals;
         Ok(response)
     }

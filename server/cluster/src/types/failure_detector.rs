@@ -34,13 +34,24 @@ struct State {
     rivals: u8,
     /// This node requests no pre-votes before this time.
     deferred_until: Option<Instant>,
+    /// The highest term in any response to a pre-vote.
+    reported_term: u64,
+    /// The timeout does not expire before this time.
+    min_deadline: Option<Instant>,
 }
 
 impl FailureDetector {
     pub(crate) const fn new(lease: Duration) -> Self {
         Self {
             lease,
-            state: Mutex::new(State { last_contact: None, timeout: lease, rivals: 0, deferred_until: None }),
+            state: Mutex::new(State {
+                last_contact: None,
+                timeout: lease,
+                rivals: 0,
+                deferred_until: None,
+                reported_term: 0,
+                min_deadline: None,
+            }),
         }
     }
 
@@ -66,15 +77,33 @@ impl FailureDetector {
         state.timeout = self.limit(state.timeout.max(self.lease + 2 * save_time));
     }
 
+    /// Records the term in a response to a pre-vote. If the vote in a rejection is higher, Raft saves it as its own.
+    pub(crate) fn term_reported(&self, term: u64) {
+        let mut state = self.lock();
+        state.reported_term = state.reported_term.max(term);
+    }
+
+    /// Whether a response has reported this term. A vote in it then proves no contact with its candidate.
+    pub(crate) fn is_reported(&self, term: u64) -> bool {
+        term <= self.lock().reported_term && !fault!(ReportedVoteCountsAsContact)
+    }
+
+    /// Like [`Self::vote_saved`], for a vote in a reported term. That election may have failed seconds ago, and another
+    /// whole timeout would block the next one. This node therefore waits only as long as a current election needs.
+    pub(crate) fn reported_vote_saved(&self, now: Instant, save_time: Duration) {
+        self.lock().min_deadline = Some(now + self.limit(self.lease + 2 * save_time));
+    }
+
     /// Expires the timeout. If the leader is alive after all, its next message restarts it.
     pub(crate) fn leader_exited(&self) {
-        self.lock().last_contact = None;
+        let mut state = self.lock();
+        (state.last_contact, state.min_deadline) = (None, None);
     }
 
     /// When the timeout expires, unless there is no leader to wait for.
     pub(crate) fn deadline(&self) -> Option<Instant> {
         let state = self.lock();
-        Some(state.last_contact? + state.timeout)
+        state.last_contact.map(|contact| contact + state.timeout).max(state.min_deadline)
     }
 
     pub(crate) fn allows_election(&self, now: Instant) -> bool {
@@ -145,6 +174,23 @@ mod tests {
             [0, 1, 2, 3, 9].map(|count| timeout_after(vec![60_000; count])),
             [500, 1000, 2000, 4000, 4000]
         );
+    }
+
+    #[test]
+    fn a_reported_vote_delays_an_election_only_for_the_lease_and_two_writes() {
+        let (detector, start) = (FailureDetector::new(LEASE), Instant::now());
+        let at = |secs| start + Duration::from_secs(secs);
+        [0, 10, 20, 30].into_iter().for_each(|secs| detector.contact(at(secs)));
+        detector.term_reported(7);
+        detector.term_reported(6);
+        assert!(detector.is_reported(7) && !detector.is_reported(8));
+
+        detector.reported_vote_saved(at(31), Duration::ZERO);
+        assert_eq!(detector.deadline(), Some(at(30) + MAX_TIMEOUT));
+        detector.reported_vote_saved(at(40), Duration::from_secs(1));
+        assert_eq!(detector.deadline(), Some(at(42) + LEASE));
+        detector.leader_exited();
+        assert_eq!(detector.deadline(), None);
     }
 
     #[test]

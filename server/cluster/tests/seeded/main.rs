@@ -44,6 +44,7 @@ const fn expected(fault: Fault) -> Option<(Scenario, Rule)> {
         | Fault::SkipsWalSync
         | Fault::SkipsSnapshotSync
         | Fault::FixesElectionTimeout
+        | Fault::ReportedVoteCountsAsContact
         | Fault::BusyLeaderSkipsHeartbeats
         | Fault::SwitchesToUnreadyVoters
         | Fault::HeartbeatsCountAsProgress

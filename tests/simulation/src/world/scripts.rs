@@ -194,6 +194,8 @@ pub enum Script {
     BrokenChains,
     /// The operator forces the release of a token that an adoption has replaced.
     ForcedAfterAdoption,
+    /// The election timeouts are at their maximum, and a node that the quorum needs learns late of a failed election.
+    MissedElection,
 }
 
 const READER: ScriptedAcquire = ScriptedAcquire {
@@ -211,7 +213,8 @@ const LONG: ScriptedAcquire =
 
 impl Script {
     /// The scripts that last minutes, end the cluster or need an idle one, and therefore run only on request.
-    pub const LONG: [Self; 22] = [
+    pub const LONG: [Self; 23] = [
+        Self::MissedElection,
         Self::ForcedAfterAdoption,
         Self::BrokenChains,
         Self::DegradedQuorum,
@@ -319,6 +322,7 @@ impl Script {
                 | Self::PartialMemberList
                 | Self::LeftoverInit
                 | Self::FailedSuccession
+                | Self::MissedElection
                 | Self::LongMinimum
         ) {
             plan.nodes = 3;
@@ -435,6 +439,7 @@ impl World {
             Script::DegradedQuorum => self.degraded_quorum(leader),
             Script::BrokenChains => self.broken_chains(),
             Script::ForcedAfterAdoption => self.forced_after_adoption(leader),
+            Script::MissedElection => self.missed_election(),
         }
     }
 

@@ -54,6 +54,7 @@ const fn script(bug: Bug) -> Option<Script> {
         Cluster(ClusterFault::RetainsLogForSlowFollower) => Script::SlowLink,
         Cluster(ClusterFault::IdentifiesMembersByAddress) => Script::SwappedAddresses,
         Cluster(ClusterFault::FixesElectionTimeout) => Script::SlowFailover,
+        Cluster(ClusterFault::ReportedVoteCountsAsContact) => Script::MissedElection,
         Cluster(ClusterFault::BusyLeaderSkipsHeartbeats) => Script::BusySuccessor,
         Cluster(ClusterFault::SwitchesToUnreadyVoters) => Script::UnreadyLearner,
         Cluster(ClusterFault::HeartbeatsCountAsProgress) => Script::NarrowLeader,

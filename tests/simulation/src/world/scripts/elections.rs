@@ -1,6 +1,6 @@
 //! Scripts in which leaders are slow, and the cluster must still settle on one.
 
-use ticketing_kernel as kernel;
+use ticketing_kernel::{self as kernel, ConnId};
 
 use super::partitions::{have_holds_returned, start_default_hold};
 use super::{LONG, READER};
@@ -8,6 +8,7 @@ use crate::client::{self, ScriptedAcquire};
 use crate::plan::Plan;
 use crate::time::{MILLISECOND, MINUTE, SECOND, Time};
 use crate::trace::note;
+use crate::world::faults::Crash;
 use crate::world::topology::status;
 use crate::world::{Endpoint, Step, World, between};
 use crate::{context, server};
@@ -112,6 +113,40 @@ impl World {
             self.slow_disk(slot, sync_time, 60 * MINUTE);
             Endpoint::Node(slot).machine().host.set_sync_time(sync_time * 19 / 20, sync_time);
         }
+    }
+
+    /// A node misses an election that fails, and learns of its term from a rejected pre-vote. If that restarted its
+    /// timeout, it would reject the next candidate for another 4 s.
+    pub(super) fn missed_election(&mut self) -> Step {
+        // Each outage doubles the timeouts.
+        for _ in 0..3 {
+            self.cut(between(&self.nodes(), &self.nodes()), 5 * SECOND);
+            self.pass(5 * SECOND)?;
+            self.repair()?;
+            self.expect_grant(8 * SECOND)?;
+        }
+        let leader = self.leader().unwrap_or(0);
+        let candidate = self.any_follower(leader);
+        let mut absent = self.nodes();
+        absent.retain(|node| ![leader, candidate].map(Endpoint::Node).contains(node));
+        self.cut(between(&absent, &self.nodes()), 60 * MINUTE);
+        self.request_grant();
+        self.pass(2 * SECOND)?;
+
+        // The delay lets the leader crash before it receives the vote request.
+        let term = self.term();
+        self.slow_down(Endpoint::Node(leader), 100 * MILLISECOND, 60 * MINUTE);
+        self.transfer(Some(candidate));
+        self.expect("the target campaigns", 2 * SECOND, |world| world.term() > term)?;
+        self.crash(Endpoint::Node(leader), Crash::Power, 60 * MINUTE);
+        self.pass(2 * SECOND)?;
+        self.break_connections(|_, it| client::on(it.client).is_none(), ("reset", ConnId::reset));
+
+        // The absent node's timeout has expired, and the candidate's does so within 2 s.
+        self.repair_until(Time::MAX);
+        self.expect_successor(leader, 3_500 * MILLISECOND)?;
+        self.expect("the first election has failed", 0, |world| world.term() > term + 1)?;
+        self.expect_grant(8 * SECOND)
     }
 
     pub(super) fn hung_engine(&mut self, leader: u8) -> Step {
