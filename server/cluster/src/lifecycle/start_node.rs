@@ -108,7 +108,7 @@ pub(crate) async fn start_node(
         leader_disconnected: Notify::new(),
         detector,
         health,
-        contact: Mutex::new(QuorumContact::new(started)),
+        contact: Mutex::new(QuorumContact::new(started, inner.config.timing)),
         probes: Mutex::default(),
         started,
         since: (inner.config.clock)(),

@@ -10,11 +10,12 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use crate::types::degradation::QUORUM_TIMEOUT;
+use crate::types::timing::Timing;
 
 /// The interval between two calls of [`QuorumContact::check`].
 pub(crate) const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
-/// A process that has not run a check for this long was paused. It gets the same time to read its messages.
+/// A process that has not run a check for this long was paused.
 const PAUSE: Duration = CHECK_INTERVAL.saturating_mul(2);
 
 /// The time allowed for an election.
@@ -59,6 +60,8 @@ pub(crate) struct QuorumContact {
     probed_at: Option<Instant>,
     /// When a check last found that the process had been paused.
     resumed_at: Option<Instant>,
+    /// The time to regain contact after a pause. A call that has timed out meanwhile closes its connection.
+    reconnect_time: Duration,
     checked_at: Instant,
     was_in_contact: bool,
     /// Only contact ends a confirmed loss.
@@ -66,13 +69,14 @@ pub(crate) struct QuorumContact {
 }
 
 impl QuorumContact {
-    pub(crate) const fn new(started: Instant) -> Self {
+    pub(crate) fn new(started: Instant, timing: Timing) -> Self {
         Self {
             last: started,
             term: 0,
             election_at: None,
             probed_at: None,
             resumed_at: None,
+            reconnect_time: timing.connect_time(),
             checked_at: started,
             was_in_contact: true,
             is_confirmed_lost: false,
@@ -113,7 +117,7 @@ impl QuorumContact {
             // This node learns of a term only after the candidate has waited for its timeout, and saved its vote.
             responds && silence < evidence.election_timeout + ELECTION_TIME
         };
-        let was_paused = (now - self.checked_at > PAUSE || is_within(self.resumed_at, PAUSE))
+        let was_paused = (now - self.checked_at > PAUSE || is_within(self.resumed_at, self.reconnect_time))
             && silence < SLOW_ELECTION_TIME;
         if !self.is_confirmed_lost && (is_electing || was_paused || evidence.awaits_disk) {
             Quorum::Waiting
@@ -147,7 +151,7 @@ mod tests {
     /// The milliseconds from the last contact until the loss is confirmed. `events` precedes each check.
     fn confirmed_after(events: impl Fn(u64, Instant, &mut QuorumContact) -> Option<Evidence>) -> u64 {
         let start = Instant::now();
-        let mut contact = QuorumContact::new(start);
+        let mut contact = QuorumContact::new(start, Timing::default());
         let is_confirmed = |&ms: &u64| {
             let now = start + Duration::from_millis(ms);
             events(ms, now, &mut contact).is_some_and(|evidence| contact.check(now, evidence, true))
@@ -207,9 +211,19 @@ mod tests {
     }
 
     #[test]
+    fn a_paused_node_has_the_time_to_reconnect_to_distant_peers() {
+        let (start, timing) = (Instant::now(), Timing::widest());
+        let (mut contact, resumed) = (QuorumContact::new(start, timing), start + 2 * QUORUM_TIMEOUT);
+        let lost_at = (0..100)
+            .map(|checks| resumed + checks * CHECK_INTERVAL)
+            .find(|&now| contact.check(now, Evidence::default(), true));
+        assert_eq!(lost_at, Some(resumed + Duration::from_millis(3_500)));
+    }
+
+    #[test]
     fn only_contact_ends_a_confirmed_loss() {
         let mut now = Instant::now();
-        let mut contact = QuorumContact::new(now);
+        let mut contact = QuorumContact::new(now, Timing::default());
         for _ in 0..5 {
             now += CHECK_INTERVAL;
             contact.check(now, Evidence::default(), true);
