@@ -82,6 +82,8 @@ pub(crate) struct World {
     served_at: Time,
     /// The same for a cluster that is slow.
     progressed_at: Time,
+    /// The last time at which the leader, if any, did not report its isolation.
+    connected_at: Time,
 }
 
 impl World {
@@ -111,6 +113,7 @@ impl World {
             lookup_faults: Vec::new(),
             served_at: 0,
             progressed_at: 0,
+            connected_at: 0,
         };
         let founders = (0..world.plan.nodes).map(|_| world.add_machine(None)).collect();
         world.configure(founders);

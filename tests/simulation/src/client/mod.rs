@@ -36,6 +36,8 @@ pub(crate) struct Client {
     pub(crate) proxy_fails_until: Time,
     /// From its next start, it can reach the cluster only through the load balancer.
     pub(crate) uses_balancer: bool,
+    /// Its process was started with a single address.
+    pub(crate) has_one_address: bool,
 }
 
 /// The controller's access to a running client.
@@ -82,6 +84,7 @@ impl Client {
             probe: None,
             proxy_fails_until: 0,
             uses_balancer: false,
+            has_one_address: false,
         }
     }
 

@@ -26,6 +26,7 @@ impl Client {
         } else {
             seeds.iter().map(|&slot| advertised(slot, CLIENT_PORT)).collect()
         };
+        self.has_one_address = addresses.len() == 1;
         self.machine.pid = Some(self.machine.spawn(format!("client {number}"), async move {
             let mix = with(number, |ctx, _| ctx.plan.mix);
             let connect = |&tenant: &Tenant| {

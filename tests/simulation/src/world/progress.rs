@@ -1,6 +1,7 @@
 //! Continuous checks: a healthy quorum serves, a slow or partially connected one commits, and memory stays bounded.
 
 use super::{Endpoint, World, fail};
+use crate::ledger::PLACE_GRACE;
 use crate::time::{MILLISECOND, SECOND, Time};
 use crate::{client, context, server};
 
@@ -39,6 +40,10 @@ impl World {
         } else if now - self.progressed_at > MAX_SLOW_OUTAGE {
             fail("Liveness", format!("a slow quorum has not committed for {} s", MAX_SLOW_OUTAGE / SECOND));
         }
+        if leader.and_then(server::cluster).is_none_or(|it| it.state().borrow().isolated_term.is_none()) {
+            self.connected_at = now;
+        }
+        let outlasts_grace = now - self.connected_at >= PLACE_GRACE;
         for number in 0..self.plan.clients {
             let endpoint = Endpoint::Client(number);
             let is_cut_off = self.cuts.iter().any(|&(from, to)| from == endpoint || to == endpoint)
@@ -47,7 +52,9 @@ impl World {
             let awaits_dns = self.moved.is_some_and(|moved| leader.is_none_or(|slot| slot == moved));
             let is_healthy = self.is_healthy(endpoint) && !is_cut_off && !awaits_dns;
             client::with(number, |ctx, client| {
-                if is_healthy && now >= client.proxy_fails_until {
+                // A single address may be a load balancer, so such a client disconnects from an isolated leader.
+                let loses_positions = client.has_one_address && outlasts_grace;
+                if is_healthy && now >= client.proxy_fails_until && !loses_positions {
                     ctx.availability(number).sample(now, serves);
                 } else {
                     ctx.availability(number).disturb(now);

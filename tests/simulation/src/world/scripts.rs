@@ -196,6 +196,8 @@ pub enum Script {
     ForcedAfterAdoption,
     /// The election timeouts are at their maximum, and a node that the quorum needs learns late of a failed election.
     MissedElection,
+    /// The quorum is lost for longer than a client with only the leader's address keeps its queue position.
+    OutageWithOneAddress,
 }
 
 const READER: ScriptedAcquire = ScriptedAcquire {
@@ -213,7 +215,8 @@ const LONG: ScriptedAcquire =
 
 impl Script {
     /// The scripts that last minutes, end the cluster or need an idle one, and therefore run only on request.
-    pub const LONG: [Self; 23] = [
+    pub const LONG: [Self; 24] = [
+        Self::OutageWithOneAddress,
         Self::MissedElection,
         Self::ForcedAfterAdoption,
         Self::BrokenChains,
@@ -311,7 +314,8 @@ impl Script {
         } else if self == Self::SmallVolume {
             plan.log_memory = None;
         }
-        plan.has_one_address = matches!(self, Self::Migration | Self::PartialMemberList);
+        plan.has_one_address =
+            matches!(self, Self::Migration | Self::PartialMemberList | Self::OutageWithOneAddress);
         if is_standalone {
             plan.nodes = 1;
         } else if matches!(
@@ -440,6 +444,7 @@ impl World {
             Script::BrokenChains => self.broken_chains(),
             Script::ForcedAfterAdoption => self.forced_after_adoption(leader),
             Script::MissedElection => self.missed_election(),
+            Script::OutageWithOneAddress => self.outage_with_one_address(leader),
         }
     }
 

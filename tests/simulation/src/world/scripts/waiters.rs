@@ -10,6 +10,28 @@ use crate::world::{Endpoint, Step, World, between};
 use crate::{context, server};
 
 impl World {
+    pub(super) fn outage_with_one_address(&mut self, leader: u8) -> Step {
+        // The clients have the address of node 0.
+        if leader != 0 {
+            self.transfer(Some(0));
+        }
+        // The checker excuses a waiter whose client has only just started.
+        self.pass(6 * SECOND)?;
+        self.expect("node 0 is the leader", 0, |world| world.leader() == Some(0))?;
+        self.acquire(0, WRITER)?;
+        self.acquire(1, WRITER)?;
+        // Only a bare quorum resumes, and the leader has the longest log. A successor would restore the queue entry.
+        for (index, follower) in self.followers(0).into_iter().enumerate() {
+            self.pause(follower, if index + 1 < self.quorum() { 9 * SECOND } else { 20 * SECOND });
+        }
+        self.request_grant();
+        self.pass(9 * SECOND)?;
+        self.expect("the acquires are indeterminate", 5 * SECOND, |_| {
+            context::with(|ctx| ctx.ledger.count.uncertain) > 0
+        })?;
+        self.pass(SECOND)
+    }
+
     pub(super) fn stale_extension(&mut self, leader: u8) -> Step {
         self.acquire(0, ScriptedAcquire { hold: 58 * SECOND, ..LONG })?;
         // The client extends this wait after a minute.
