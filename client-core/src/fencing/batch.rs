@@ -27,7 +27,8 @@ use super::statement::{Parameter, Placeholder, Statement};
 ///
 /// Data flow fixes the order of the side effects. The timeout is an argument of the lock, the lock is a condition of
 /// the row, and the aggregate needs every row before the timeout is restored. The inspection has already set the
-/// timeout, but a concurrent guard on the same connection can have restored it since.
+/// timeout, but a concurrent guard on the same connection can have restored it since. Only the wait for the table lock is
+/// then unbounded, and only if that guard used another table.
 ///
 /// The leading comment appears in the server's log, and in the errors of libraries that quote the statement.
 const UPSERT: &str = concat!(
