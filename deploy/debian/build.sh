@@ -27,6 +27,7 @@ rm "$stage/share/doc/ticketing/LICENSE"
 gzip -9n "$stage"/share/man/man?/*.? "$stage"/share/doc/ticketing/{changelog,UPGRADING.md}
 
 # The dependencies are Debian's libraries. A GCC from elsewhere can put its own libgcc_s first, which no package owns.
-LD_LIBRARY_PATH=/lib/$(dpkg-architecture --query DEB_HOST_MULTIARCH) \
+multiarch=$(dpkg-architecture --query DEB_HOST_MULTIARCH)
+LD_LIBRARY_PATH=/lib/$multiarch \
     cargo deb --quiet --locked --package ticketing-server --no-build --no-strip --output "$output_dir/" "$@"
 rm -r "$stage"

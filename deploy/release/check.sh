@@ -4,9 +4,9 @@
 # Builds the Debian package from prebuilt, unstripped binaries. deploy/debian/test.sh is the longer test,
 # which runs the package under systemd. Requires the tools listed below.
 set -euo pipefail
-for tool in cargo-deb dpkg-deb help2man lintian shellcheck systemd-analyze; do
+for tool in cargo-deb dpkg-deb dpkg-shlibdeps help2man lintian shellcheck systemd-analyze; do
     if ! command -v "$tool" >/dev/null; then
-        echo "$tool is missing (Debian: apt install dpkg help2man lintian shellcheck systemd; cargo install --locked cargo-deb)" >&2
+        echo "$tool is missing (Debian: apt install dpkg-dev help2man lintian shellcheck systemd; cargo install --locked cargo-deb)" >&2
         exit 1
     fi
 done

@@ -13,6 +13,7 @@ use crate::cargo;
 /// The programs and libraries whose Debian package has another name.
 const PACKAGES: &[(&str, &str)] = &[
     ("cc", "gcc"),
+    ("dpkg-shlibdeps", "dpkg-dev"),
     ("etcd", "etcd-server"),
     ("ip", "iproute2"),
     ("libpq.so", "libpq-dev"),
@@ -26,7 +27,9 @@ const PACKAGES: &[(&str, &str)] = &[
     ("systemd-nspawn", "systemd-container"),
     ("systemd-sysusers", "systemd"),
     ("tc", "iproute2"),
+    ("unshare", "util-linux"),
     ("x86_64-w64-mingw32-gcc", "gcc-mingw-w64-x86-64-win32"),
+    ("xz", "xz-utils"),
     (ACTIVE_RECORD[0], "ruby-activerecord"),
     (ACTIVE_RECORD[1], "ruby-pg"),
     (DATABASES[0], "postgresql"),

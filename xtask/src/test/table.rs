@@ -129,7 +129,7 @@ pub(super) const SUITES: &[Suite] = &[
     suite("wine", Periodic, 20, "The Windows packages under Wine",
         &[PACKAGING, C_COMPILERS, C_TOOLS, CONDA, WINDOWS_TARGET, WINE], || manual::run("windows")),
     suite("upgrade", Release, 4, "A rolling upgrade from the latest release, and the stored data of every release",
-        &[HISTORY, tools(&["promtool", "ip", "tc", "nft"])], releases::upgrade),
+        &[ROOT, HISTORY, tools(&["promtool", "ip", "tc", "nft", "unshare", "xz"])], releases::upgrade),
     suite("rustdoc", Release, 2, "Links in the Rust API documentation", &[], lint::rustdoc),
     suite("examples", Release, 7, "The examples that need databases or other languages",
         &[PYTHON, NODE, GO, DATABASES, CHROMIUM, tools(&["pkg-config", "libpq.so", "etcd", "ip"])], examples::test),
@@ -138,7 +138,7 @@ pub(super) const SUITES: &[Suite] = &[
     suite("seat-sale", Periodic, 2, "Small seat sales, with and without fencing",
         &[PYTHON, NODE, GO, JAVA, POSTGRES], demo::test),
     suite("deploy", Release, 2, "Alert rules, the Debian package, the chart, Compose and the workflows",
-        &[CONDA, tools(&["help2man", "lintian", "promtool", "shellcheck", "systemd-analyze"])],
+        &[CONDA, tools(&["dpkg-shlibdeps", "help2man", "lintian", "promtool", "shellcheck", "systemd-analyze"])],
         || Report::run(lint::configuration).and(deploy::check())),
 
     // The nightly workflow runs `manual-*` outside a container, because several start their own.

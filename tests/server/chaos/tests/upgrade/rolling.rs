@@ -74,13 +74,13 @@ fn the_latest_release_is_upgraded_and_rolled_back_under_load() {
 }
 
 #[test]
-#[ignore = "requires the servers of earlier releases"]
+#[ignore = "requires the servers of earlier releases, root, iproute2, nftables and xz"]
 fn a_cluster_from_feature_level_5_is_upgraded_through_the_latest_release() {
     upgrade_and_roll_back(cluster_created_by(V0_5, LATEST));
 }
 
 #[test]
-#[ignore = "requires the servers of earlier releases"]
+#[ignore = "requires the servers of earlier releases, root, iproute2, nftables and xz"]
 fn a_cluster_from_feature_level_1_is_upgraded_through_the_latest_release() {
     upgrade_and_roll_back(cluster_created_by(V0_1_FIRST, LATEST));
 }
@@ -113,7 +113,7 @@ fn a_node_that_finds_an_older_member_exits_without_changing_anything() {
 }
 
 #[test]
-#[ignore = "requires the servers of earlier releases, and promtool"]
+#[ignore = "requires the servers of earlier releases, root, iproute2, nftables, xz and promtool"]
 fn a_node_that_started_before_its_older_members_exits_instead_of_raising_the_level() {
     // 0.7.2 leaves the feature level as it is.
     let mut cluster = cluster_created_by(V0_5, V0_7_2);
