@@ -48,3 +48,63 @@ pub(crate) async fn release(peer: &Peer, deadline: Instant) -> Option<(ClusterId
     }
     Some((cluster, decode(&version.ok()?).ok()?))
 }
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use bytes::Bytes;
+    use ticketing_peer::{Call, Handler, Link, PeerIdentity, Refusal, Service};
+    use tokio::net::TcpListener;
+
+    use super::*;
+    use crate::lifecycle::idle_node::IdleNode;
+    use crate::storage::tests::config;
+
+    /// Has only its response to [`kind::HELLO`].
+    #[derive(Clone)]
+    struct FirstRelease(Bytes);
+
+    impl Service for FirstRelease {
+        fn identity(&self) -> PeerIdentity {
+            PeerIdentity::ANONYMOUS
+        }
+
+        fn admit(&self, _: PeerIdentity, _: PeerIdentity) -> Result<(), Refusal> {
+            Ok(())
+        }
+
+        fn connected(&self, _: Link) -> Box<dyn Handler> {
+            Box::new(self.clone())
+        }
+    }
+
+    impl Handler for FirstRelease {
+        fn call(&mut self, call: Call) {
+            if call.kind == kind::HELLO {
+                call.reply.send(self.0.to_vec())
+            } else {
+                call.reply.fail("unknown call")
+            }
+        }
+    }
+
+    /// Otherwise the member would count as unreachable, and a node would join its cluster.
+    #[tokio::test]
+    async fn a_member_that_rejects_the_query_runs_the_first_release() {
+        let (node, deadline) = (IdleNode::start(1).await, Instant::now() + Duration::from_secs(60));
+        let current = node.connect_anonymously();
+        let member = FirstRelease(current.call(kind::HELLO, Vec::new(), deadline).await.unwrap());
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap().to_string();
+        tokio::spawn(ticketing_peer::serve(
+            listener,
+            Arc::new(member),
+            config().peer,
+            std::future::pending(),
+        ));
+
+        let peer = Peer::new(address, PeerIdentity::ANONYMOUS, PeerIdentity::ANONYMOUS, config().peer);
+        assert_eq!(release(&peer, deadline).await, Some((node.running.identity, "0.1.0".to_owned())));
+    }
+}
