@@ -299,6 +299,10 @@ impl PeerConnection {
                 let response = running.raft.vote(request).await.map_err(|error| error.to_string())?;
                 if response.vote_granted {
                     observer::acknowledged(running.node, response.vote, None);
+                    // Saving a vote in a reported term is no contact, but this request proves that the election is current.
+                    if running.detector.is_reported(response.vote.leader_id.term) {
+                        running.detector.contact(Instant::now());
+                    }
                 }
                 Ok(response)
             }),

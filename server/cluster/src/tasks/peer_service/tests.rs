@@ -46,3 +46,22 @@ async fn a_snapshot_is_rejected_only_if_it_would_wait_for_a_stalled_write() {
         assert_eq!(response.is_ok(), is_accepted, "{write}: {response:?}");
     }
 }
+
+/// A pre-vote can cross a candidacy, so its rejection can report a term whose election is still in progress.
+#[tokio::test]
+async fn a_granted_vote_increases_the_election_timeout_even_in_a_reported_term() {
+    for reported_term in [0, 8] {
+        let node = IdleNode::start(1).await;
+        let (detector, now) = (&node.running.detector, Instant::now());
+        let timeout = detector.timeout();
+        detector.contact(now - timeout);
+        detector.term_reported(reported_term);
+
+        let request =
+            VoteRequest { vote: Vote::new(8, 1), last_log_id: None, leadership_transfer_from: None };
+        let candidate = node.connect();
+        candidate.call(kind::VOTE, encode(&Candidacy::new(&request)), now + TIMEOUT).await.unwrap();
+        assert_eq!(node.running.log.vote(), Some(request.vote));
+        assert!(detector.timeout() >= 2 * timeout, "{reported_term}");
+    }
+}
