@@ -36,6 +36,8 @@ pub(crate) struct Context {
     /// By client.
     pub(crate) availability: BTreeMap<u8, Availability>,
     pub(crate) leader_paused_at: Time,
+    /// The last time at which the cluster had been without a running leader for longer than any election takes.
+    pub(crate) leaderless_at: Time,
     /// Faults and their effects have ended, so every new request must get a response.
     pub(crate) fair: bool,
     /// Only routine maintenance is in progress, so no acquire may fail.
@@ -89,6 +91,7 @@ pub(crate) fn start(plan: Plan, random: Random) {
             record: Record::default(),
             availability: BTreeMap::new(),
             leader_paused_at: 0,
+            leaderless_at: 0,
             fair: false,
             forbids_errors: false,
             workload: Workload::Normal,

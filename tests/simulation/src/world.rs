@@ -84,6 +84,8 @@ pub(crate) struct World {
     progressed_at: Time,
     /// The last time at which the leader, if any, did not report its isolation.
     connected_at: Time,
+    /// The last time at which a leader was running.
+    led_at: Time,
 }
 
 impl World {
@@ -114,6 +116,7 @@ impl World {
             served_at: 0,
             progressed_at: 0,
             connected_at: 0,
+            led_at: 0,
         };
         let founders = (0..world.plan.nodes).map(|_| world.add_machine(None)).collect();
         world.configure(founders);

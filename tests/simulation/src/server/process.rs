@@ -24,7 +24,7 @@ pub(super) const PEER_SECRET: &[u8] = b"the simulated peer secret";
 /// A joining node exits if no leader contacts it for 30 s. This allows for the drift of its clock.
 const JOIN_TIMEOUT: Time = 29 * SECOND;
 
-/// The time after a partition in which the leader must contact a joining node.
+/// The time after a partition or an outage in which the leader must contact a joining node.
 const RECONNECT_TIME: Time = 10 * SECOND;
 
 impl Node {
@@ -180,14 +180,15 @@ async fn serve(slot: u8, config: ValidSettings, mut stopped: oneshot::Receiver<(
     Ok(())
 }
 
-/// Whether a joining node has reached its [`JOIN_TIMEOUT`] during a partition, or within [`RECONNECT_TIME`] of one.
+/// Whether a joining node has reached its [`JOIN_TIMEOUT`] during a partition or a long outage of the leader, or
+/// within [`RECONNECT_TIME`] of one.
 fn is_cut_off_while_joining(slot: u8, cluster: &Cluster, started_at: Time) -> bool {
     let state = cluster.state().borrow().clone();
     let is_joining = !state.votes && state.leader.is_none();
     with(slot, |ctx, node| {
         is_joining
             && ctx.now >= started_at + JOIN_TIMEOUT
-            && ctx.now - RECONNECT_TIME < node.partitioned_until
+            && ctx.now - RECONNECT_TIME < node.partitioned_until.max(ctx.leaderless_at)
     })
 }
 

@@ -61,7 +61,13 @@ impl World {
                 }
             });
         }
+        if leader.is_some_and(|slot| Endpoint::Node(slot).machine().runs()) {
+            self.led_at = now;
+        }
         context::with(|ctx| {
+            if now - self.led_at > MAX_OUTAGE {
+                ctx.leaderless_at = now;
+            }
             if leader.is_some_and(|slot| Endpoint::Node(slot).machine().is_paused) {
                 ctx.leader_paused_at = now;
             }

@@ -198,6 +198,8 @@ pub enum Script {
     MissedElection,
     /// The quorum is lost for longer than a client with only the leader's address keeps its queue position.
     OutageWithOneAddress,
+    /// The leader pauses for longer than a joining node waits for it.
+    LeaderlessJoin,
 }
 
 const READER: ScriptedAcquire = ScriptedAcquire {
@@ -215,7 +217,8 @@ const LONG: ScriptedAcquire =
 
 impl Script {
     /// The scripts that last minutes, end the cluster or need an idle one, and therefore run only on request.
-    pub const LONG: [Self; 24] = [
+    pub const LONG: [Self; 25] = [
+        Self::LeaderlessJoin,
         Self::OutageWithOneAddress,
         Self::MissedElection,
         Self::ForcedAfterAdoption,
@@ -304,7 +307,7 @@ impl Script {
         if Self::LONG.contains(&self) {
             (plan.clients, plan.workers) = (2, 0);
         }
-        plan.durable &= !matches!(self, Self::JointMajorityLost | Self::LeftoverInit);
+        plan.durable &= !matches!(self, Self::JointMajorityLost | Self::LeftoverInit | Self::LeaderlessJoin);
         plan.uses_names |= matches!(
             self,
             Self::SlowDns | Self::DeadName | Self::RepointedName | Self::StaleDns | Self::MovedFollower
@@ -327,6 +330,7 @@ impl Script {
                 | Self::LeftoverInit
                 | Self::FailedSuccession
                 | Self::MissedElection
+                | Self::LeaderlessJoin
                 | Self::LongMinimum
         ) {
             plan.nodes = 3;
@@ -443,6 +447,7 @@ impl World {
             Script::DegradedQuorum => self.degraded_quorum(leader),
             Script::BrokenChains => self.broken_chains(),
             Script::ForcedAfterAdoption => self.forced_after_adoption(leader),
+            Script::LeaderlessJoin => self.leaderless_join(leader),
             Script::MissedElection => self.missed_election(),
             Script::OutageWithOneAddress => self.outage_with_one_address(leader),
         }

@@ -116,6 +116,20 @@ impl World {
         })
     }
 
+    pub(super) fn leaderless_join(&mut self, leader: u8) -> Step {
+        let slot = self.any_follower(leader);
+        let joiner = Endpoint::Node(slot);
+        self.crash(joiner, Crash::Process, SECOND);
+        self.step_until("the empty node is admitted", |_| stage(slot) == Some(Stage::Forming))?;
+        // The member list must not reach it, and the remaining voter has no quorum.
+        self.lose_large_packets(between(&[joiner], &self.nodes()), 200, 40 * SECOND);
+        self.pause(Endpoint::Node(leader), 40 * SECOND);
+        let started_at = joiner.machine().started_at;
+        self.expect("the node exits", 35 * SECOND, |_| joiner.machine().started_at > started_at)?;
+        self.repair()?;
+        self.expect("the node rejoins", 20 * SECOND, |_| server::with(slot, |_, node| node.is_voter()))
+    }
+
     pub(super) fn unready_learner(&mut self) -> Step {
         let (target, unready) = (self.start_resize()?, self.plan.nodes + 1);
         self.step_until("both members are admitted", |_| admissions() >= 2)?;
