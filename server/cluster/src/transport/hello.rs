@@ -82,9 +82,9 @@ mod tests {
     impl Handler for FirstRelease {
         fn call(&mut self, call: Call) {
             if call.kind == kind::HELLO {
-                call.reply.send(self.0.to_vec())
+                call.reply.send(self.0.to_vec());
             } else {
-                call.reply.fail("unknown call")
+                call.reply.fail("unknown call");
             }
         }
     }
