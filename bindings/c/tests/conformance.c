@@ -454,6 +454,8 @@ static void dispatch(call *of)
     } else if (is_call(of, "exit") && is_call(of->of, "term")) {
         sem_post(&of->of->of->may_return);
         reply(of, "done");
+    } else if (is_call(of, "fail")) {
+        reply(of, "inexpressible"); /* the library runs no block, so it cannot see one fail */
     } else if (is_call(of, "drop")) {
         ticketing_ticket_free(r->ticket);
         reply(of, "done");

@@ -20,8 +20,16 @@ const CONCURRENCY = Number(process.env.CONFORMANCE_CONCURRENCY ?? 32);
 /** Rejects the entry of a block that `tryHold` skipped. */
 const SKIPPED = Symbol('skipped');
 
+/** The error of a block that a scenario makes fail. */
+const BLOCK_ERROR = new Error('the block has failed');
+
+/** The log messages of all clients in the process. */
+const log = [];
+process.on('warning', ({ code, message }) => code === 'TICKETING_CLIENT' && log.push(message));
+
 /** The objects created by the calls of one case. */
 class Session {
+  logStart = log.length;
   brokers = new Map();
   acquires = new Map();
   tickets = new Map();
@@ -102,6 +110,11 @@ class Session {
         return { kind: 'key', key: keyFor(call.name) };
       case 'exit':
         return (await this.blocks.get(call.of)()) ?? { kind: 'released' };
+      case 'fail':
+        return (await this.blocks.get(call.of)(Promise.reject(BLOCK_ERROR))) ?? { kind: 'released' };
+      case 'logged':
+        while (!log.slice(this.logStart).some((message) => message.includes(call.text))) await once(process, 'warning');
+        return { kind: 'done' };
       case 'remaining':
         return { kind: 'remaining', remaining_ms: this.tickets.get(call.of).remaining() * 1000 };
       case 'renew':
@@ -158,8 +171,8 @@ class Session {
     const entered = new Promise((resolve, reject) => {
       const section = (ticket) =>
         new Promise((finish) => {
-          this.blocks.set(call.id, () => {
-            finish();
+          this.blocks.set(call.id, (result) => {
+            finish(result);
             return block;
           });
           resolve(ticket);
@@ -258,6 +271,7 @@ function connectionFields({ address, open, extension, leads, node, lastError }) 
 }
 
 function errorOutcome(error) {
+  if (error === BLOCK_ERROR) return { kind: 'block_error' };
   if (error.name === 'AbortError') return { kind: 'cancelled' };
   if (!(error instanceof TicketError)) throw error;
   const { code, message, owner, token, transient, reason } = error;

@@ -9,6 +9,7 @@ import asyncio
 import concurrent.futures
 import contextlib
 import json
+import logging
 import os
 import subprocess
 import threading
@@ -37,6 +38,26 @@ ACQUIRES = ("acquire", "try_acquire", "acquire_all")
 
 type Line = dict[str, Any]
 type Held = ticketing.Ticket | ticketing.Tickets
+
+
+class BlockError(Exception):
+    """The error of a block that a scenario makes fail."""
+
+
+class Log(logging.Handler):
+    """Collects the messages of the client's logger."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.messages: list[str] = []
+        logging.getLogger("ticketing").addHandler(self)
+
+    def emit(self, record: logging.LogRecord) -> None:
+        self.messages.append(record.getMessage())
+
+    async def wait_for(self, text: str) -> None:
+        while not any(text in message for message in self.messages):
+            await asyncio.sleep(0.01)
 
 
 class Reply:
@@ -87,6 +108,9 @@ class Session:
         self.tickets: dict[int, Held] = {}
         #: For each running block: the function that ends it, and its completion.
         self.blocks: dict[int, tuple[Callable[[], None], asyncio.Future[None]]] = {}
+        #: The blocks that raise when they end.
+        self.failing: set[int] = set()
+        self.log = Log()
         #: For each unscoped hold that has not exited: the event that cancels its blocking acquire.
         self.unscoped: dict[int, ticketing.StopEvent] = {}
         self.kept: dict[int, ticketing.Kept] = {}
@@ -155,15 +179,21 @@ class Session:
         entered: asyncio.Future[Held | None] = loop.create_future()
         task_exit, thread_exit = asyncio.Event(), threading.Event()
 
+        def finish() -> None:
+            if reply.number in self.failing:
+                raise BlockError
+
         async def in_task() -> None:
             async with lock as result:
                 entered.set_result(ticket_of(result))
                 await wait_through_cancellation(task_exit)
+                finish()
 
         def in_thread() -> None:
             with lock as result:
                 loop.call_soon_threadsafe(entered.set_result, ticket_of(result))
                 thread_exit.wait()
+                finish()
 
         if self.threads is None:
             self.blocks[reply.number] = task_exit.set, asyncio.create_task(in_task())
@@ -237,6 +267,8 @@ class Session:
             reply.error(error)
         except asyncio.CancelledError:
             reply.send("cancelled")
+        except BlockError:
+            reply.send("block_error")
 
     async def invoke(self, target: object, method: str, *arguments: object) -> Any:
         """Awaits the async method, or runs its blocking variant on a thread."""
@@ -276,7 +308,12 @@ class Session:
         elif kind == "exit" and call["of"] not in self.blocks:
             self.terms[self.tickets[call["of"]]].set()
             reply.send("done")
-        elif kind == "exit":
+        elif kind == "logged":
+            await self.log.wait_for(call["text"])
+            reply.send("done")
+        elif kind in ("exit", "fail"):
+            if kind == "fail":
+                self.failing.add(call["of"])
             end, block = self.blocks.pop(call["of"])
             end()
             await block
@@ -354,6 +391,7 @@ class Session:
             reply.send("done")
 
     async def close(self) -> None:
+        logging.getLogger("ticketing").removeHandler(self.log)
         if self.threads is None:
             for task in self.tasks.values():
                 task.cancel()

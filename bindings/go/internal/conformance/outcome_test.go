@@ -13,7 +13,10 @@ import (
 // outcome is a line to the scripted server.
 type outcome map[string]any
 
-var errSkipped = errors.New("TryHold did not run its function")
+var (
+	errSkipped = errors.New("TryHold did not run its function")
+	errBlock   = errors.New("the block has failed")
+)
 
 func result(kind string, err error) outcome {
 	if err != nil {
@@ -25,6 +28,8 @@ func result(kind string, err error) outcome {
 func failure(err error) outcome {
 	e, ok := errors.AsType[*ticketing.Error](err)
 	switch {
+	case errors.Is(err, errBlock):
+		return outcome{"kind": "block_error"}
 	case errors.Is(err, errSkipped):
 		return outcome{"kind": "skipped"}
 	case errors.Is(err, context.Canceled):

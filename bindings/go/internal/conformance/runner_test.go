@@ -44,7 +44,7 @@ func TestConformance(t *testing.T) {
 	if os.Getenv("TICKETING_SERVER_BIN") == "" {
 		t.Fatal("set TICKETING_SERVER_BIN to the ticketing-server in Cargo's output directory")
 	}
-	ticketing.SetLogger(slog.New(slog.DiscardHandler))
+	ticketing.SetLogger(slog.New(logHandler{slog.DiscardHandler}))
 	list, err := scriptedServer("list", scenarios).Output()
 	if err != nil {
 		t.Fatal(err)

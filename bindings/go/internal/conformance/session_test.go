@@ -20,7 +20,7 @@ import (
 type call struct {
 	ID, Of                         int
 	Call, Broker, Name, Key, Grant string
-	Token, Secret, Value           string
+	Token, Secret, Value, Text     string
 	Addresses, Keys                []string
 	Block, Shared, Resolve         bool
 	Hold, Lock, Try, Unscoped      bool
@@ -79,6 +79,7 @@ type state struct {
 	held    held
 	err     *ticketing.Error
 	exit    func() error
+	fail    func() error
 	watch   *watch
 	elector *ticketing.Elector
 	terms   chan term
@@ -116,11 +117,12 @@ type session struct {
 	cancel  func()
 	brokers map[string]*ticketing.Broker
 	states  map[int]*state
+	started time.Time
 }
 
 func newSession() *session {
 	ctx, cancel := context.WithCancel(context.Background())
-	return &session{ctx, cancel, map[string]*ticketing.Broker{}, map[int]*state{}}
+	return &session{ctx, cancel, map[string]*ticketing.Broker{}, map[int]*state{}, time.Now()}
 }
 
 func (s *session) close() {
@@ -153,6 +155,10 @@ func (s *session) start(c call, reply func(outcome)) {
 		reply(result("done", s.connect(c)))
 		return
 	}
+	if c.Call == "logged" {
+		go func() { reply(result("done", waitForLog(s.ctx, c.Text, s.started))) }()
+		return
+	}
 	if bytes, _ := hex.DecodeString(c.KeyHex); c.KeyHex != "" {
 		c.Key = string(bytes)
 	}
@@ -164,7 +170,7 @@ func (s *session) start(c call, reply func(outcome)) {
 	if earlier := s.states[c.Of]; earlier != nil {
 		earlier.Lock()
 		of.cancel, of.waiter, of.held, of.err, of.exit = earlier.cancel, earlier.waiter, earlier.held, earlier.err, earlier.exit
-		of.watch, of.elector, of.terms, of.endTerm = earlier.watch, earlier.elector, earlier.terms, earlier.endTerm
+		of.watch, of.elector, of.terms, of.endTerm, of.fail = earlier.watch, earlier.elector, earlier.terms, earlier.endTerm, earlier.fail
 		earlier.Unlock()
 	}
 	go func() {
@@ -220,7 +226,7 @@ type task struct {
 
 func (t task) run(of *state) outcome {
 	switch t.Call {
-	case "release", "release_token", "exit", "lost", "close", "term":
+	case "release", "release_token", "exit", "fail", "lost", "close", "term":
 		// These block without a context.
 		t.ctx.waiting()
 	}
@@ -270,6 +276,8 @@ func (t task) run(of *state) outcome {
 			return outcome{"kind": "done"}
 		}
 		return result("released", of.exit())
+	case "fail":
+		return result("released", of.fail())
 	case "drop":
 		// Go has no implicit release, so this is a release whose result is not awaited.
 		if of.held != nil {
@@ -420,12 +428,18 @@ func (t task) startElector() (err error) {
 func (t task) enter(options []ticketing.AcquireOption) (held, error) {
 	entered, ended := make(chan held), make(chan error, 1)
 	running, stop := context.WithCancel(t.session)
+	failure := make(chan error, 1)
 	work := func(locks held) error {
 		entered <- locks
-		<-running.Done()
-		return nil
+		select {
+		case <-running.Done():
+			return nil
+		case err := <-failure:
+			return err
+		}
 	}
 	t.state.exit = func() error { stop(); return <-ended }
+	t.state.fail = func() error { failure <- errBlock; return <-ended }
 	go func() {
 		workWithOne := func(_ context.Context, lock *ticketing.Ticket) error { return work(lock) }
 		do, tryDo, doAll := t.broker.Hold, t.broker.TryHold, t.broker.HoldAll

@@ -3,6 +3,7 @@
 require 'fileutils'
 require 'json'
 require 'open3'
+require 'tempfile'
 
 require_relative 'support'
 
@@ -23,6 +24,9 @@ class ConformanceTest < Minitest::Test
     end
   end
 
+  # The error of a block that a scenario makes fail.
+  BlockError = Class.new(StandardError)
+
   # The objects created by the calls of one case.
   class Session
     def initialize
@@ -33,6 +37,10 @@ class ConformanceTest < Minitest::Test
       @blocks = {}
       @watches = {}
       @electors = {}
+      # The native library writes to the descriptor. Each case has its own process.
+      @log = Tempfile.new
+      @stderr = $stderr.dup
+      $stderr.reopen(@log)
     end
 
     # Starts a call and returns a lambda that waits for its outcome.
@@ -51,6 +59,15 @@ class ConformanceTest < Minitest::Test
         thread, finish = @blocks.delete(call['of'])
         finish.close
         -> { { kind: thread&.join ? 'released' : 'done' } }
+      when 'fail'
+        thread, finish = @blocks.delete(call['of'])
+        finish << BlockError
+        -> { thread.join && { kind: 'released' } }
+      when 'logged'
+        lambda do
+          sleep 0.01 until File.read(@log.path).include?(call['text'])
+          { kind: 'done' }
+        end
       when 'elector' then start_elector(broker, call)
       when 'term'
         lambda do
@@ -125,6 +142,8 @@ class ConformanceTest < Minitest::Test
     def close
       @blocks.each_value { |_, finish| finish.close }
       @brokers.each_value.map { |broker| Thread.new { broker.close } }.each(&:join)
+      @stderr.write(File.read(@log.path))
+      @log.close!
     end
 
     private
@@ -158,7 +177,7 @@ class ConformanceTest < Minitest::Test
         work = lambda do |held|
           Thread.current[:entered] = true
           entered << held
-          finish.pop
+          finish.pop&.then { |error| raise error }
         end
         options.merge!(acquire_options(call))
         next plain_block(broker, method, args, options, work) unless call['hold'] || method == 'campaign'
@@ -341,6 +360,8 @@ class ConformanceTest < Minitest::Test
     others = e.others.map { |other| other.token.to_s }
     { kind: e.kind, message: e.message, transient: e.transient?, owner: e.owner&.to_s, token: e.token&.to_s,
       reason: e.loss_reason, others: (others unless others.empty?) }
+  rescue BlockError
+    { kind: 'block_error' }
   rescue StandardError => e
     warn e.full_message
     { kind: 'failed' }

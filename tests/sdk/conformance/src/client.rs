@@ -192,6 +192,7 @@ impl<'a> Client<'a> {
                 "grant": grant.as_str().map_or_else(|| grant.to_string(), str::to_owned),
                 "lease": lease.0,
             }),
+            Call::Logged(text) => json!({ "text": text }),
             Call::KeyFor(name) => json!({ "name": name }),
             Call::TryAcquire { lease, limit, shared, .. } => {
                 json!({ "lease": lease.0, "limit": limit, "shared": shared })
@@ -213,6 +214,7 @@ impl<'a> Client<'a> {
             Call::Cancel(_)
             | Call::Place(_)
             | Call::Exit(_)
+            | Call::Fail(_)
             | Call::Release(_)
             | Call::Drop(_)
             | Call::Detach(_)

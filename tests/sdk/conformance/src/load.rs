@@ -274,7 +274,7 @@ fn check_calls(scenario: &Scenario) -> Result<()> {
                     );
                 }
                 ensure!(known.insert(name), "two calls are named {name:?}; rename one with `as`");
-                if let Call::Exit(block) = &step.call {
+                if let Call::Exit(block) | Call::Fail(block) = &step.call {
                     ensure!(blocks.remove(block.as_str()), "{block:?} is not a running block");
                 }
                 blocks.extend(step.call.is_block().then_some(name));

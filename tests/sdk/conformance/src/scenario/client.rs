@@ -123,6 +123,10 @@ pub(crate) enum Call {
     },
     /// Ends the block of an acquire or a campaign.
     Exit(String),
+    /// Ends the block of a `hold` with an error of the runner.
+    Fail(String),
+    /// Waits until the client's log has a line that contains this text.
+    Logged(String),
     /// Cancels a started acquire, campaign or `next`.
     Cancel(String),
     /// Queries the queue position of a started acquire.
@@ -349,6 +353,7 @@ impl Call {
         | Self::SetLimit { of, .. }
         | Self::Next(of)
         | Self::Exit(of)
+        | Self::Fail(of)
         | Self::Release(of)
         | Self::Drop(of)
         | Self::Detach(of)
@@ -427,6 +432,8 @@ impl Call {
             Self::SetLimit { .. } => "set_limit",
             Self::Adopt { .. } => "adopt",
             Self::Exit(_) => "exit",
+            Self::Fail(_) => "fail",
+            Self::Logged(_) => "logged",
             Self::Cancel(_) => "cancel",
             Self::Place(_) => "place",
             Self::Release(_) => "release",

@@ -23,6 +23,7 @@ pub(crate) enum Kind {
     NotAcquired,
     Skipped,
     Cancelled,
+    BlockError,
     Done,
     Connections,
     Key,

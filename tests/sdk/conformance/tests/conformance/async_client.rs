@@ -9,10 +9,10 @@ use ticketing::{
     Tickets, Verdict, Watch,
 };
 use tokio::sync::{mpsc, oneshot};
-use tokio::task::JoinHandle;
+use tokio::task::{JoinError, JoinHandle};
 
 use crate::runner::{
-    self, Grants, Reply, Sharing, acquire_options, builder, campaign_options, hold_options, key, keys,
+    self, Grants, Reply, Sharing, acquire_options, builder, campaign_options, fail, hold_options, key, keys,
     min_hold, new_limit, of, run_all_cases, seconds, text, with_policy,
 };
 
@@ -32,7 +32,7 @@ type Shared<T> = Arc<Mutex<HashMap<u64, T>>>;
 /// The runs of an elector's function that no `term` call has reported.
 type Runs = tokio::sync::Mutex<mpsc::UnboundedReceiver<(PortableGrant, Kept, oneshot::Sender<()>)>>;
 
-/// Dropping the sender lets the block return.
+/// Dropping the sender lets the block return, and a message makes it fail.
 type Hold = (oneshot::Sender<()>, JoinHandle<Result<(), TicketError>>);
 
 /// The result of a successful acquire.
@@ -94,6 +94,12 @@ impl runner::Session for Session {
             _ if call["hold"] == true => self.hold(call.clone(), reply),
             "exit" if let Some((_, hold)) = self.holds.remove(&of(call)) => {
                 report("released", async { hold.await.unwrap() }, reply);
+            }
+            "fail" => {
+                let (exit, hold) = self.holds.remove(&of(call)).unwrap();
+                // A loss has already dropped the future of the block.
+                let _ = exit.send(());
+                tokio::spawn(async move { reply.failed(hold.await.map_err(JoinError::into_panic)) });
             }
             "acquire" | "try_acquire" => self.acquire(call, reply),
             "acquire_all" => {
@@ -242,7 +248,7 @@ impl Session {
                 has_started = true;
                 kept.lock().unwrap().insert(id, block.monitor());
                 reply.holding(&block.tickets().iter().map(Ticket::grant).collect::<Vec<_>>());
-                async { _ = exited.await }
+                async { _ = exited.await.map(|()| fail()) }
             };
             let outcome = match key(&call) {
                 key if call["unscoped"] == true => {

@@ -11,7 +11,7 @@ use ticketing::blocking::{
 use ticketing::{PortableGrant, TicketError};
 
 use crate::runner::{
-    self, Grants, Reply, Sharing, acquire_options, builder, campaign_options, hold_options, key, keys,
+    self, Grants, Reply, Sharing, acquire_options, builder, campaign_options, fail, hold_options, key, keys,
     min_hold, new_limit, of, run_all_cases, seconds, text, with_policy,
 };
 
@@ -26,7 +26,7 @@ type Shared<T> = Arc<Mutex<HashMap<u64, T>>>;
 /// The runs of an elector's function that no `term` call has reported.
 type Runs = Mutex<mpsc::Receiver<(PortableGrant, Kept, mpsc::Sender<()>)>>;
 
-/// Dropping the sender lets the block return.
+/// Dropping the sender lets the block return, and a message makes it fail.
 type Hold = (mpsc::Sender<()>, thread::JoinHandle<Result<(), TicketError>>);
 
 /// The result of a successful acquire.
@@ -80,6 +80,11 @@ impl runner::Session for Session {
             _ if call["hold"] == true => self.hold(call.clone(), reply),
             "exit" if let Some((_, hold)) = self.holds.remove(&of(call)) => {
                 thread::spawn(move || reply.outcome("released", hold.join().unwrap()));
+            }
+            "fail" => {
+                let (exit, hold) = self.holds.remove(&of(call)).unwrap();
+                exit.send(()).unwrap();
+                thread::spawn(move || reply.failed(hold.join()));
             }
             "acquire" | "try_acquire" | "acquire_all" => self.acquire(call, reply),
             "adopt" => self.adopt(call, reply),
@@ -242,7 +247,7 @@ impl Session {
                 has_started = true;
                 kept.lock().unwrap().insert(id, block.monitor());
                 reply.holding(&block.grants());
-                let _ = exited.recv();
+                let _ = exited.recv().map(|()| fail());
             };
             let outcome = match key(&call) {
                 key if call["unscoped"] == true => {

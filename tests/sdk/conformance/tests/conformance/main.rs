@@ -6,5 +6,6 @@
 
 mod async_client;
 mod blocking_client;
+mod log;
 mod runner;
 mod scripted_server;

@@ -18,6 +18,8 @@ use tokio::process::{ChildStdin, Command};
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::JoinSet;
 
+use crate::log;
+
 const SERVER: &str = env!("CARGO_BIN_EXE_ticketing-scripted-server");
 const SCENARIOS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/scenarios");
 
@@ -105,14 +107,22 @@ async fn play<S: Session>(case: &str) -> Value {
         .unwrap();
     let replies = replies_to(server.stdin.take().unwrap());
     let mut lines = BufReader::new(server.stdout.take().unwrap()).lines();
-    let mut session = S::default();
+    let (mut session, log_start) = (S::default(), log::position());
     while let Some(line) = lines.next_line().await.unwrap() {
         let line: Value = serde_json::from_str(&line).unwrap();
         if line.get("end").is_some() {
             return line;
         }
         let (id, to) = (line["id"].as_u64().unwrap(), replies.clone());
-        session.call(&line, Reply { id, start: Instant::now(), to });
+        let reply = Reply { id, start: Instant::now(), to };
+        if line["call"] == "logged" {
+            tokio::spawn(async move {
+                log::wait_for(text(&line, "text"), log_start).await;
+                reply.done();
+            });
+        } else {
+            session.call(&line, reply);
+        }
     }
     json!({ "end": "failed", "why": "the scripted server exited without a verdict" })
 }
@@ -126,6 +136,14 @@ fn replies_to(mut input: ChildStdin) -> mpsc::UnboundedSender<Value> {
         }
     });
     replies
+}
+
+/// The payload of the panic that [`fail`] starts.
+struct BlockError;
+
+/// Ends a block as a panic does, without its message.
+pub(crate) fn fail() {
+    std::panic::resume_unwind(Box::new(BlockError))
 }
 
 /// The ID of the earlier call that this call refers to.
@@ -386,6 +404,15 @@ impl Reply {
                     locks[0].remaining,
                 );
             }
+        }
+    }
+
+    /// Reports the outcome of a `hold` whose block was told to [`fail`].
+    pub(crate) fn failed(&self, outcome: std::thread::Result<Result<(), TicketError>>) {
+        match outcome {
+            Ok(outcome) => self.outcome("released", outcome),
+            Err(panic) if panic.is::<BlockError>() => self.send("block_error", json!({})),
+            Err(panic) => std::panic::resume_unwind(panic),
         }
     }
 

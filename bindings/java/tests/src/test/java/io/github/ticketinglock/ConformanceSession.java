@@ -24,6 +24,9 @@ import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.TimeUnit;
 import java.util.function.Consumer;
 import java.util.function.Function;
+import java.util.logging.Handler;
+import java.util.logging.LogRecord;
+import java.util.logging.Logger;
 
 /**
  * Executes the calls of one conformance case. tests/sdk/conformance/README.md specifies them. Kotlin's runner overrides
@@ -41,6 +44,30 @@ class ConformanceSession implements AutoCloseable {
     private final Map<String, Term> terms = new ConcurrentHashMap<>();
     private final Map<String, Hold> holds = new ConcurrentHashMap<>();
     private final CompletableFuture<Void> closed = new CompletableFuture<>();
+
+    private final Logger logger = Logger.getLogger("io.github.ticketinglock");
+    private final BlockingQueue<String> log = new LinkedBlockingQueue<>();
+    private final Handler logHandler = new Handler() {
+        @Override
+        public void publish(LogRecord entry) {
+            log.add(entry.getMessage());
+        }
+
+        @Override
+        public void flush() {}
+
+        @Override
+        public void close() {}
+    };
+
+    ConformanceSession() {
+        logger.addHandler(logHandler);
+    }
+
+    /** The error of a block that a scenario makes fail. */
+    private static final class BlockError extends RuntimeException {
+        private static final long serialVersionUID = 1;
+    }
 
     /** The work under a lock, which runs until the future completes. */
     interface Block {
@@ -66,6 +93,7 @@ class ConformanceSession implements AutoCloseable {
 
     @Override
     public void close() {
+        logger.removeHandler(logHandler);
         closed.complete(null);
         handles.values().forEach(LockHandle::closeAsync);
         brokers.values().forEach(TicketBroker::close);
@@ -131,6 +159,11 @@ class ConformanceSession implements AutoCloseable {
                 terms.containsKey(of)
                         ? done(() -> terms.get(of).exit.complete(null))
                         : handle.closeAsync().thenApply(as("released"));
+            case "fail" -> {
+                holds.get(of).exit.completeExceptionally(new BlockError());
+                yield holds.get(of).outcome;
+            }
+            case "logged" -> onThread(() -> outcome(awaitLog(text(call, "text")) ? "done" : "not logged"));
             case "release" -> handle.releaseAsync().thenApply(as("released"));
             case "release_token" ->
                 broker.releaseAsync(key, Long.parseUnsignedLong(text(call, "token")))
@@ -150,6 +183,14 @@ class ConformanceSession implements AutoCloseable {
             case "key_for" -> completedFuture(outcome("key", "key", TicketBroker.keyFor(text(call, "name"))));
             default -> throw new IllegalArgumentException("unknown call: " + call);
         };
+    }
+
+    private boolean awaitLog(String text) throws InterruptedException {
+        String message;
+        do {
+            message = log.poll(Support.TIMEOUT.toSeconds(), TimeUnit.SECONDS);
+        } while (message != null && !message.contains(text));
+        return message != null;
     }
 
     /** Completes when the block starts, or with the outcome of a call that never starts it. */
@@ -379,8 +420,13 @@ class ConformanceSession implements AutoCloseable {
     }
 
     private Map<String, Object> failure(JsonObject call, Throwable thrown) {
-        Throwable cause = thrown instanceof CompletionException ? thrown.getCause() : thrown;
-        if (cause instanceof Inexpressible) {
+        Throwable cause = thrown;
+        while (cause instanceof CompletionException) {
+            cause = cause.getCause();
+        }
+        if (cause instanceof BlockError) {
+            return outcome("block_error");
+        } else if (cause instanceof Inexpressible) {
             return outcome("inexpressible");
         } else if (cause instanceof CancellationException) {
             return outcome("cancelled");
