@@ -176,7 +176,8 @@ impl TicketBroker {
     /// ```
     ///
     /// # Errors
-    /// A cancelled call releases the lock, if it still adopts it.
+    /// If the response is lost, the call repeats its request until the lease would have ended. After a cancellation,
+    /// that continues in the background, and releases the lock.
     ///
     /// - `NotHeld`: the lease has expired, the lock was released or adopted, or the grant was never issued.
     /// - `Unsupported`: the server lacks protocol extension 9.
@@ -187,7 +188,8 @@ impl TicketBroker {
         tickets.pop().ok_or_else(|| Invalid::KeyCount("grants", 0).into())
     }
 
-    /// Takes over 1 to 256 detached locks, in key order. If one fails, those that were adopted are released.
+    /// Takes over 1 to 256 detached locks, in two round trips. If the first key in bytewise order fails, nothing changes.
+    /// If another fails, all locks are released.
     ///
     /// # Errors
     /// See [`adopt`](TicketBroker::adopt).

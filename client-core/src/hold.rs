@@ -96,7 +96,7 @@ impl TicketBroker {
     }
 
     /// Like [`hold`](Self::hold), for code that locks in one function and unlocks in another. The lock is renewed
-    /// until the guard is released or dropped, which any task or thread may do.
+    /// until the guard is ended with [`HoldGuard::exit`], or dropped, which any task or thread may do.
     ///
     /// A loss or a [close](Self::close) cancels nothing, so long work checks [`Block::should_stop`] or waits on
     /// [`Block::monitor`]. A close waits for the guard until the drain timeout, and then lets the lease expire.
@@ -108,7 +108,7 @@ impl TicketBroker {
     /// # let broker = ticketing::TicketBroker::connect([address])?;
     /// let guard = broker.hold_guard("upload:7").await?;
     /// println!("write with the token {}", guard.token());
-    /// guard.release().await
+    /// guard.exit().await
     /// # })?;
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```

@@ -13,7 +13,8 @@ use crate::request::{Request, TICKETING_OP_RELEASE, TICKETING_OP_RELEASE_TOKEN};
 /// TICKETING_RELEASE_UNCONFIRMED: no response within 5 s, or a response was lost and the retry
 /// found the lock not held. See may_have_released in ticketing_error.
 ///
-/// A hold ends as with its last ticketing_ticket_exit.
+/// A hold reports a loss as its last ticketing_ticket_exit does. TICKETING_RELEASE_UNCONFIRMED does
+/// not undo the work, so never repeat work because of it. ticketing_ticket_exit only logs it.
 ///
 /// The locks of a ticketing_acquire_all ticket are released concurrently. If several fail, the
 /// status describes one of them and ticketing_last_other reports the rest.

@@ -149,14 +149,14 @@ class TicketBroker {
   /**
    * Starts an unscoped hold, for code that locks and unlocks separately. The lock is acquired and renewed as for a
    * callback, until `Ticket.release` or the end of an `await using` scope. Both reject with `TicketNotHeld` if the lock
-   * was lost. Stop the work when `Ticket.signal` aborts.
+   * was lost, and `release` also if it gets no response. Stop the work when `Ticket.signal` aborts.
    *
    * ```js
    * const ticket = await broker.hold('seat:12');
    * try {
    *   // … write to the database, with ticket.token …
    * } finally {
-   *   await ticket.release();
+   *   await ticket[Symbol.asyncDispose]();
    * }
    * ```
    *

@@ -216,8 +216,9 @@ class Holding {
    * If the release fails for multiple locks, the error describes one and lists the rest in `others`. All unlisted locks
    * were released.
    *
-   * The release of an unscoped hold ends its block: it rejects with `TicketNotHeld` and a `reason` after any loss, and
-   * only warns if no response arrived. It does not abort `signal`; to stop work that is still running, call `stepDown` first.
+   * The release of an unscoped hold ends its block: it rejects with `TicketNotHeld` and a `reason` after any loss. It does
+   * not abort `signal`; to stop work that is still running, call `stepDown` first. `TicketReleaseUnconfirmed` does not undo
+   * the work, so never repeat work because of it. `await using` only warns in that case.
    *
    * A second release rejects with `TicketNotHeld`.
    *

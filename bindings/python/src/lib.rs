@@ -30,6 +30,9 @@ mod module {
     const VERSION: &str = env!("CARGO_PKG_VERSION");
 
     #[pymodule_export]
+    const MAX_KEY_LIST: usize = ticketing::bridge::MAX_KEY_LIST;
+
+    #[pymodule_export]
     use super::{
         args::{check_acquire, check_min_hold, key_for, to_secs},
         call::Call,

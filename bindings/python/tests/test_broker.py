@@ -94,16 +94,6 @@ async def test_lock_object_rejects_concurrent_use(broker: ticketing.TicketBroker
         pass
 
 
-async def test_block_exception_takes_precedence_over_release_error(
-    broker: ticketing.TicketBroker, key: str, caplog: pytest.LogCaptureFixture
-) -> None:
-    with pytest.raises(KeyError):
-        async with broker.lock(key) as ticket:
-            await broker.release(key, ticket.token)
-            raise KeyError("mine")
-    assert "block failed with KeyError, and lost its lock" in caplog.text
-
-
 @pytest.mark.filterwarnings("ignore::ticketing.TicketWarning")
 async def test_decorator_acquires_a_ticket_per_call(broker: ticketing.TicketBroker, key: str) -> None:
     @broker.lock(key, wait=20)

@@ -2,6 +2,7 @@
 
 import asyncio
 import collections
+import itertools
 from collections.abc import Callable, Iterator
 from typing import Any
 
@@ -69,3 +70,12 @@ async def test_the_cancellation_of_a_large_set_names_only_its_first_keys(broker:
         async with broker.hold(list("abcdefg"), stop=stop):
             stop.set()
             await asyncio.sleep(60)
+
+
+@pytest.mark.parametrize("call", ["hold", "try_hold", "lock", "acquire_all_sync"])
+def test_an_endless_iterator_of_keys_is_rejected(broker: ticketing.TicketBroker, call: str) -> None:
+    numbers = itertools.count()
+    with pytest.raises(ticketing.TicketInvalidInput, match="more than 4096"):
+        with getattr(broker, call)(f"k{number}" for number in numbers):
+            pass
+    assert next(numbers) == 4097

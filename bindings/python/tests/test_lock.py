@@ -76,7 +76,7 @@ async def test_loss_fails_a_block_but_does_not_replace_its_exception(
     with pytest.raises(KeyError if fails else ticketing.TicketNotHeld):
         async with block_of(broker, form) as ticket:
             work(ticket)
-    assert caplog.text.count("block failed with KeyError, and lost its lock") == 2 * fails
+    eventually(lambda: caplog.text.count('lock was lost while its block was running key="k"') >= 2)
 
 
 class Reports:

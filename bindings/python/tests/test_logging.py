@@ -64,12 +64,11 @@ def test_an_unconfirmed_deferred_release_warns_without_logging_config(server: Se
         import os, signal, sys, ticketing
         sys.stderr = sys.stdout
         with ticketing.connect("{server.address}") as broker:
-            ticket = broker.acquire_sync("k", hold_at_least=60)
-            os.kill({server.process.pid}, signal.SIGKILL)
-            ticket.release_sync()
+            with broker.acquire_sync("k", hold_at_least=60):
+                os.kill({server.process.pid}, signal.SIGKILL)
     """
     output = stdout_of(python(script))
-    assert "deferred release is unconfirmed" in output and "connection failed" not in output
+    assert output.count("is unconfirmed") == 1 and "minimum hold" in output and "connection failed" not in output
 
 
 def test_failing_or_hanging_handler_does_not_block_the_client(

@@ -53,17 +53,26 @@ impl HoldGuard {
         Self { block: Block(block::Block::clone(&inner)), inner }
     }
 
-    /// Ends the hold, and releases its locks.
+    /// Ends the hold as the end of a block does, and releases its locks.
+    ///
+    /// # Errors
+    /// See the async [`exit`](crate::HoldGuard::exit).
+    pub fn exit(self) -> Result<(), TicketError> {
+        self.run(drop)
+    }
+
+    /// Like [`exit`](Self::exit), but succeeds only if the server has confirmed the release.
     ///
     /// # Errors
     /// See the async [`release`](crate::HoldGuard::release).
     pub fn release(self) -> Result<(), TicketError> {
-        self.run(drop)
+        drop(self.block);
+        block_on(self.inner.release())
     }
 
     fn run<T>(self, work: impl FnOnce(Block) -> T) -> Result<T, TicketError> {
         let result = work(self.block);
-        block_on(self.inner.release()).map(|()| result)
+        block_on(self.inner.exit()).map(|()| result)
     }
 }
 
@@ -142,7 +151,7 @@ impl TicketBroker {
     }
 
     /// Like [`hold`](Self::hold), for code that locks in one function and unlocks in another. The lock is renewed
-    /// until the guard is released or dropped, which any thread may do.
+    /// until the guard is ended with [`HoldGuard::exit`], or dropped, which any thread may do.
     ///
     /// # Errors
     /// See the async [`hold_guard`](crate::TicketBroker::hold_guard).

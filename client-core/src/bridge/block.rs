@@ -60,9 +60,9 @@ impl Handle {
         Some(self.read(Lifecycle::revealed_loss)??.reason)
     }
 
-    /// Releases the locks; see [`Ticket::release`](crate::Ticket::release). A `hold` ends as with its last
-    /// [`end`](Self::end). The handle stops owning the locks immediately, and dropping the request releases them in
-    /// the background.
+    /// Releases the locks; see [`Ticket::release`](crate::Ticket::release). A `hold` reports a loss as its last
+    /// [`end`](Self::end) does, but also fails if the release is unconfirmed. The handle stops owning the locks
+    /// immediately, and dropping the request releases them in the background.
     pub fn release(&self) -> Request {
         match self.end_locks(EndKind::Release) {
             Ok(end) => self.request(Operation::End(end)),
@@ -139,9 +139,7 @@ impl Handle {
         if holder.acquisition.read(Lifecycle::has_ended) {
             return reported(holder, holder.acquisition.read(Lifecycle::outcome));
         }
-        let final_outcome = |it: &Lifecycle| it.has_ended().then(|| it.outcome());
-        let wait = |holder: Holder| async move { holder.report(holder.wait_for(final_outcome).await) };
-        self.request(Operation::Outcome(holder.clone(), wait(holder.clone()).boxed()))
+        self.request(Operation::Outcome(holder.clone(), holder.clone().final_outcome().boxed()))
     }
 }
 

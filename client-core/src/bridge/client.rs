@@ -28,6 +28,7 @@ use crate::operation::input::{Invalid, check_key, check_lease};
 use crate::runtime::Embedded;
 use crate::state::acquisition::Lock;
 use crate::state::lifecycle::Rules;
+use crate::state::quota::QuotaClass;
 use crate::system::fork::{ForkGuard, ForkSafeMutex, fork_generation};
 use crate::system::padded::Padded;
 use crate::{Builder, ConnectionStatus, PortableGrant, TicketBroker, TicketError};
@@ -154,6 +155,7 @@ impl Client {
             let (lease_secs, lock) = (lease.map_err(TicketError::from)?, Lock { key: key.into(), token });
             Ok(Operation::other(move |_, broker| async move {
                 let lease = Lease::new(&broker.0.0, lock, Rules::default(), 0, 0);
+                let _permit = broker.0.0.admit(QuotaClass::Renewal).map_err(|cause| lease.error(cause))?;
                 done(lease.renew_detached(lease_secs).await)
             }))
         })

@@ -174,9 +174,12 @@ impl Shared {
             .sum()
     }
 
-    /// Whether a renewal, release or reattach is pending without a responsive leader.
+    /// Whether a renewal, adoption, release or reattach is pending without a responsive leader.
     pub(super) fn is_at_risk(&self) -> bool {
-        let is_pending = self.quotas.pending(QuotaClass::Renewal) + self.pending_releases() > 0;
+        let is_pending = self.quotas.pending(QuotaClass::Renewal)
+            + self.quotas.pending(QuotaClass::Adoption)
+            + self.pending_releases()
+            > 0;
         (is_pending || Arc::strong_count(&self.recovery.0) > 1) && !self.has_leader()
     }
 

@@ -81,7 +81,7 @@ pub(crate) fn run_tasks(
     }
 }
 
-/// Releases the locks of idle tickets, and gives running critical sections time to release their own.
+/// Releases the locks of idle tickets, and gives running critical sections and adoptions time to release their own.
 async fn release_held_locks(shared: &Shared) {
     let (started, now) = (Instant::now(), shared.moment());
     for idle in shared.held.close(now, |acquisition| acquisition.update(|lifecycle| lifecycle.close(now))) {
@@ -93,7 +93,9 @@ async fn release_held_locks(shared: &Shared) {
             }
         }
     }
-    while !shared.held.is_empty() && started.elapsed() < shared.config.drain_timeout {
+    // An adoption can release its locks only once the response has delivered their tokens.
+    let is_in_use = || !shared.held.is_empty() || shared.quotas.pending(QuotaClass::Adoption) > 0;
+    while is_in_use() && started.elapsed() < shared.config.drain_timeout {
         tokio::time::sleep(POLL_INTERVAL).await;
     }
     for lock in stop_waiting(shared).iter().flat_map(|running| &running.locks) {

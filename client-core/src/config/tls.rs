@@ -247,6 +247,9 @@ mod tests {
             assert!(message.contains(expected), "{message}");
         }
         let message = message(TlsOptions::default().with_ca_file("/dev/zero"));
-        assert!(message.contains("cannot read CA file /dev/zero: file is larger than 16 MiB"), "{message}");
+        assert!(
+            message.contains("cannot read CA file /dev/zero: file is larger than 16384 KiB"),
+            "{message}"
+        );
     }
 }

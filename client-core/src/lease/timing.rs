@@ -60,9 +60,10 @@ impl Lease {
 
     /// Renews a lock whose expiry this client does not know, for at least `lease_secs`. The server reports the expiry
     /// only when it extends the lease, which may already be longer, so the requested time doubles until it does.
+    /// The caller holds a permit, which can cover several locks.
     pub(crate) async fn renew_detached(&self, mut lease_secs: u8) -> Result<(), TicketError> {
         loop {
-            match self.renew(lease_secs).await {
+            match self.renew_unbounded(lease_secs).await {
                 // The server extended the lease, although by less than requested.
                 Err(error) if error.is_busy() && !self.left().is_zero() => return Ok(()),
                 Err(error) if error.is_busy() && lease_secs < *LEASE_SECS.end() => {
@@ -74,11 +75,11 @@ impl Lease {
     }
 
     /// Checks that the server still has the grant, with a renewal that is too short to prolong the lease.
-    pub(crate) async fn confirm(&self, permit: Permit, lease_secs: u8) -> Result<(), TicketError> {
+    pub(crate) async fn confirm(&self, permit: Permit, lease_secs: u8) -> Result<(), Cause> {
         match self.request(permit, lease_secs).await {
             // Only a grant that exists can have its renewal declined.
             Ok(()) | Err(Cause::NotRenewed) => Ok(()),
-            Err(cause) => Err(self.error(cause)),
+            Err(cause) => Err(cause),
         }
     }
 

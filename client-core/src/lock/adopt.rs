@@ -1,5 +1,6 @@
 //! Adoption of detached locks, and their renewal without an adoption.
 
+use std::iter::once;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,36 +17,43 @@ use crate::lock::multi_lock::Tickets;
 use crate::lock::record::record;
 use crate::lock::ticket::Ticket;
 use crate::operation::error::{Cause, TicketError};
-use crate::operation::input::{AcquireParams, Invalid, MULTI_LOCK_KEYS, check_key, check_lease};
+use crate::operation::input::{AcquireParams, Invalid, MAX_LEASE, MULTI_LOCK_KEYS, check_key, check_lease};
 use crate::operation::retry::Retry;
 use crate::session::Kind;
 use crate::state::acquisition::Lock;
 use crate::state::lifecycle::Rules;
 use crate::state::quota::{QuotaClass, RELEASE_TIMEOUT};
+use crate::system::clock::nanos;
 use crate::telemetry::Mode;
+use crate::types::share::Share;
 
-/// Takes over the grants in key order, each under a new token. Of two concurrent adopters of a set, the one that gets
-/// the first key therefore gets all. After an error or a cancellation, the locks that were adopted are released.
+/// Takes over the grants, each under a new token. Once the first key is adopted, an error or a cancellation releases
+/// all locks.
 pub(crate) async fn adopt(
     broker_ref: &Arc<BrokerRef>,
     grants: Vec<PortableGrant>,
     lease: Duration,
 ) -> Result<Tickets, TicketError> {
-    let (lease_secs, grants) = (check_lease(lease)?, check_grants(grants)?);
-    let mut wait = broker_ref.0.subscribers.start_wait(Mode::Adopted, grants.iter().map(|it| &*it.key));
+    let (shared, lease_secs, grants) = (&broker_ref.0, check_lease(lease)?, check_grants(grants)?);
+    let mut wait = shared.subscribers.start_wait(Mode::Adopted, grants.iter().map(|it| &*it.key));
     let result = async {
-        let session = session_for(&broker_ref.0, &grants).await?;
-        let mut tickets = Vec::with_capacity(grants.len());
-        for grant in grants {
-            // In its own task, which outlasts a cancellation: only the response has the token for the release.
-            let (sender, receiver) = oneshot::channel();
-            let adoption = take_over(Arc::clone(broker_ref), Arc::clone(&session), grant, lease_secs);
-            broker_ref.0.spawn(async move { drop(sender.send(adoption.await)) });
-            tickets.push(receiver.await.map_err(|_| Cause::Closed)??);
-        }
-        // A failover, or a long list of keys, can have used up much of a lease.
+        let session = session_for(shared, &grants).await?;
+        let permit = shared.admit(QuotaClass::Adoption)?;
+        let adoption = Adoption { broker_ref: Arc::clone(broker_ref), session, lease_secs };
+        // In its own task, which outlasts a cancellation: only the responses have the tokens for the releases.
+        let (sender, receiver) = oneshot::channel();
+        shared.spawn(async move {
+            drop(sender.send(adoption.take_over_all(&grants).await));
+            drop(permit);
+        });
+        let tickets = tokio::select! {
+            biased;
+            tickets = receiver => tickets.map_err(|_| Cause::Closed)??,
+            () = shared.reached(Phase::Draining) => return Err(Cause::Closed.into()),
+        };
+        // An outage can have used up much of a lease.
         let aged = tickets.iter().filter(|ticket| ticket.remaining() < lease / 2);
-        TicketError::merge(join_all(aged.map(|ticket| renew_aged(ticket, lease))).await)?;
+        TicketError::merge(join_all(aged.map(|ticket| renew_aged(ticket, lease_secs))).await)?;
         Ok(Tickets::join(tickets).ok_or(Cause::Closed)?)
     }
     .await;
@@ -61,6 +69,7 @@ pub(crate) async fn renew_grants(
 ) -> Result<Vec<PortableGrant>, TicketError> {
     let (lease_secs, grants) = (check_lease(lease)?, check_grants(grants)?);
     let domain = session_for(shared, &grants).await?.server_info.domain;
+    let _permit = shared.admit(QuotaClass::Renewal)?;
     // `remaining` is stale by an unknown amount, so a lease counts as expired until it is renewed.
     let lease = |it: &PortableGrant| {
         Lease::new(shared, Lock { key: it.key.as_str().into(), token: it.token }, Rules::default(), 0, 0)
@@ -98,43 +107,83 @@ async fn session_for(shared: &Shared, grants: &[PortableGrant]) -> Result<Arc<Se
     Ok(session)
 }
 
-async fn take_over(
+struct Adoption {
     broker_ref: Arc<BrokerRef>,
+    /// The session that has confirmed the domain. The requests can take any other.
     session: Arc<SessionHandle>,
-    grant: PortableGrant,
     lease_secs: u8,
-) -> Result<Ticket, TicketError> {
-    let (shared, key) = (&broker_ref.0, Arc::<str>::from(grant.key));
-    let failed = |cause: Cause| cause.for_token(&key, grant.token);
-    // The second permit makes a shutdown wait for the release of a lock that is adopted too late.
-    let (permit, cleanup) = (
-        shared.admit(QuotaClass::Renewal).map_err(failed)?,
-        shared.quotas.admit_unbounded(QuotaClass::Release),
-    );
-    let (started, owner) = (shared.now(), shared.next_owner());
-    let kind = Kind::Adopt { token: grant.token, owner, lease_secs };
-    let response =
-        Retry::new(shared, Arc::clone(&key), kind, permit, started.saturating_add(RELEASE_TIMEOUT));
-    #[expect(clippy::wildcard_enum_match_arm, reason = "no other response is valid for an adoption")]
-    let (token, granted_secs) = match response.await.map_err(failed)? {
-        Response::Adopted { token: 0, .. } => return Err(failed(Cause::NotHeld)),
-        Response::Adopted { lease_secs: 0, .. } => return Err(failed(Cause::NotRenewed)),
-        Response::Adopted { token, lease_secs } => (token, lease_secs),
-        Response::Rejected(RejectCode::FORBIDDEN) => return Err(failed(Cause::Forbidden)),
-        _ => return Err(failed(Cause::AdoptionUnconfirmed(None))),
-    };
-    let (lock, params) = (Lock { key, token }, AcquireParams { lease_secs, ..AcquireParams::NONE });
-    // Any attempt may be the one that took effect, so the lease counts from the first.
-    let expiry = started.saturating_add(usable(granted_secs));
-    let lease = Lease::new(shared, lock.clone(), params.rules(), shared.now(), expiry);
-    Ticket::register(lease, grant.share, Arc::clone(&broker_ref), owner, &session.server_info, params)
-        .ok_or_else(|| {
-            cleanup.release_in_background(lock);
-            Cause::Closed.into()
-        })
+}
+
+/// A lock under its new token. Unlike a ticket, it can be created while the client is closing.
+struct Adopted {
+    lock: Lock,
+    share: Option<Share>,
+    owner: u64,
+    expiry: u64,
+}
+
+impl Adoption {
+    /// Two adopters that sent all keys at once could each get some. So the first key goes alone, and decides between them.
+    async fn take_over_all(&self, grants: &[PortableGrant]) -> Result<Vec<Ticket>, TicketError> {
+        let Some((first, others)) = grants.split_first() else { return Ok(Vec::new()) };
+        let first = self.take_over(first).await?;
+        let results = join_all(others.iter().map(async |grant| {
+            let result = self.take_over(grant).await;
+            // No other client can adopt the set any more, so a lock that remains under its old token is of no use.
+            if result.as_ref().is_err_and(|error| !error.is_not_held()) {
+                self.release(Lock { key: grant.key.as_str().into(), token: grant.token });
+            }
+            result
+        }))
+        .await;
+        // Every lock gets its ticket before an error is returned, so that dropping the tickets releases all.
+        let tickets: Vec<_> = once(Ok(first)).chain(results).map(|result| self.register(result?)).collect();
+        tickets.into_iter().collect()
+    }
+
+    /// Repeats the request until it is answered. If it has taken effect, no other request can obtain its token, so
+    /// giving up earlier would leave the key locked for the rest of the lease.
+    async fn take_over(&self, grant: &PortableGrant) -> Result<Adopted, TicketError> {
+        let (shared, key) = (&self.broker_ref.0, Arc::<str>::from(grant.key.as_str()));
+        let failed = |cause: Cause| cause.for_token(&key, grant.token);
+        let (started, owner, lease_secs) = (shared.now(), shared.next_owner(), self.lease_secs);
+        let lease = Duration::from_secs(lease_secs.into()).max(grant.remaining.min(MAX_LEASE));
+        let until = started.saturating_add(nanos(lease).max(RELEASE_TIMEOUT));
+        let kind = Kind::Adopt { token: grant.token, owner, lease_secs };
+        let permit = shared.quotas.admit_unbounded(QuotaClass::AdoptedKey);
+        #[expect(clippy::wildcard_enum_match_arm, reason = "no other response is valid for an adoption")]
+        match Retry::new(shared, Arc::clone(&key), kind, permit, until).await.map_err(failed)? {
+            Response::Adopted { token: 0, .. } => Err(failed(Cause::NotHeld)),
+            Response::Adopted { lease_secs: 0, .. } => Err(failed(Cause::NotRenewed)),
+            Response::Adopted { token, lease_secs } => {
+                // Any attempt may be the one that took effect, so the lease counts from the first.
+                let expiry = started.saturating_add(usable(lease_secs));
+                Ok(Adopted { lock: Lock { key, token }, share: grant.share, owner, expiry })
+            }
+            Response::Rejected(RejectCode::FORBIDDEN) => Err(failed(Cause::Forbidden)),
+            _ => Err(failed(Cause::AdoptionUnconfirmed(None))),
+        }
+    }
+
+    /// Releases the lock instead if the client is closing.
+    fn register(&self, Adopted { lock, share, owner, expiry }: Adopted) -> Result<Ticket, TicketError> {
+        let (shared, params) =
+            (&self.broker_ref.0, AcquireParams { lease_secs: self.lease_secs, ..AcquireParams::NONE });
+        let lease = Lease::new(shared, lock.clone(), params.rules(), shared.now(), expiry);
+        Ticket::register(lease, share, Arc::clone(&self.broker_ref), owner, &self.session.server_info, params)
+            .ok_or_else(|| {
+                self.release(lock);
+                Cause::Closed.into()
+            })
+    }
+
+    fn release(&self, lock: Lock) {
+        self.broker_ref.0.quotas.release_in_background(lock, None);
+    }
 }
 
 /// A failure matters only if the lock is gone.
-async fn renew_aged(ticket: &Ticket, lease: Duration) -> Result<(), TicketError> {
-    ticket.renew(lease).await.or_else(|error| if ticket.remaining().is_zero() { Err(error) } else { Ok(()) })
+async fn renew_aged(ticket: &Ticket, lease_secs: u8) -> Result<(), TicketError> {
+    let renewal = ticket.lease.renew_detached(lease_secs).await;
+    renewal.or_else(|error| if ticket.remaining().is_zero() { Err(error) } else { Ok(()) })
 }

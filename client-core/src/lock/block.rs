@@ -53,7 +53,8 @@ impl Block {
 /// A [`hold`](crate::TicketBroker::hold) without a closure. See [`hold_guard`](crate::TicketBroker::hold_guard).
 ///
 /// It dereferences to its [`Block`], which has the token and the signals. Dropping it, as a cancellation or a panic
-/// does, requests a stop and releases the locks in the background. Only [`release`](Self::release) reports a loss.
+/// does, requests a stop and releases the locks in the background. Only [`exit`](Self::exit) and
+/// [`release`](Self::release) report a loss.
 #[derive(Debug)]
 #[must_use = "dropping the guard releases the lock immediately"]
 pub struct HoldGuard {
@@ -107,22 +108,39 @@ impl HoldGuard {
             .await
         };
         let output = output.ok_or_else(|| self.block.ticket().lease.error(Cause::Stopped));
-        self.release().await.and(output)
+        self.exit().await.and(output)
     }
 
-    /// Ends the hold, and releases its locks. If clones of the [`Block`] exist, they get a stop request, and the last
-    /// of them releases the locks. If the future is dropped, the release continues in the background.
+    /// Ends the hold as the end of a block does, and releases its locks. If clones of the [`Block`] exist, they get a
+    /// stop request, and the last of them releases the locks. If the future is dropped, the release continues in the
+    /// background.
     ///
     /// # Errors
     /// `NotHeld`, with a [reason](TicketError::loss_reason), if a lock was lost. A release that fails for another
     /// reason is logged as a warning.
+    pub async fn exit(self) -> Result<(), TicketError> {
+        self.end(EndKind::Exit).await
+    }
+
+    /// Like [`exit`](Self::exit), but succeeds only if the server has confirmed the release.
+    ///
+    /// # Errors
+    /// - `NotHeld`, with a [reason](TicketError::loss_reason): a lock was lost.
+    /// - `ReleaseUnconfirmed`: there was no success response within 5 s, or a clone of the [`Block`] still holds the
+    ///   locks. The work ran within its lease, so do not repeat it.
+    /// - The other errors of [`Ticket::release`].
     pub async fn release(self) -> Result<(), TicketError> {
+        self.end(EndKind::Release).await
+    }
+
+    async fn end(self, kind: EndKind) -> Result<(), TicketError> {
         let Self { stop, block } = self;
         let block = match Arc::try_unwrap(block.0) {
-            Ok(locks) => return locks.first().end(EndKind::Exit).await,
+            Ok(locks) => return locks.first().end(kind).await,
             Err(shared) => Block(shared),
         };
         drop(stop);
-        Box::pin(block.0.holder().clone().confirm()).await
+        Box::pin(block.0.holder().clone().confirm()).await?;
+        if kind == EndKind::Exit { Ok(()) } else { Err(block.ticket().lease.error(Cause::BlockInUse)) }
     }
 }

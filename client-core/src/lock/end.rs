@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 use std::future::ready;
+use std::sync::Arc;
 
 use futures_util::future::{Either, FutureExt as _, join_all};
 use tracing::Instrument as _;
@@ -22,7 +23,7 @@ pub(crate) struct PendingEnd<'a> {
     /// Borrowed if possible, because each clone updates a reference count that all threads share.
     pub(crate) holder: Cow<'a, Holder>,
     step: EndStep,
-    /// See [`Lifecycle::fails_only_for_loss`].
+    /// See [`Lifecycle::is_block_end`].
     pub(crate) is_block_end: bool,
     /// When the step started. The timeout of a release is measured from then.
     pub(crate) started_at: u64,
@@ -42,18 +43,36 @@ impl Holder {
             if loss.is_some() || !rules.is_hold || rules.lacks_renewal {
                 return self.report(loss);
             }
-            outcome(self.confirm_each().await, Some(log_unconfirmed))
+            let results = self.confirm_each().await;
+            // The other work may have released the locks meanwhile, which can be the reason for an `N`.
+            let has_ended = !self.acquisition.read(Lifecycle::is_active);
+            if has_ended && results.iter().any(|result| matches!(result, Err(Cause::NotHeld))) {
+                return self.final_outcome().await;
+            }
+            outcome(self.failures(results), Some(log_unconfirmed))
         }
     }
 
-    async fn confirm_each(&self) -> Vec<TicketError> {
+    /// Waits for the end of the locks, and fails if it has found them lost.
+    pub(crate) async fn final_outcome(self) -> Result<(), TicketError> {
+        self.report(self.wait_for(|it| it.has_ended().then(|| it.outcome())).await)
+    }
+
+    async fn confirm_each(&self) -> Vec<Result<(), Cause>> {
         let confirm = async |lease: Lease| {
             let secs = CONFIRMATION_SECS.min(self.acquisition.rules.lease_secs);
             // The number of tickets bounds these requests.
-            let permit = self.shared.quotas.admit_unbounded(QuotaClass::Release);
-            self.failure(lease.index, lease.confirm(permit, secs).await, true)
+            lease.confirm(self.shared.quotas.admit_unbounded(QuotaClass::Release), secs).await
         };
-        join_all(self.leases().map(confirm)).await.into_iter().flatten().collect()
+        join_all(self.leases().map(confirm)).await
+    }
+
+    /// The failures of a block, from one result for each of its locks.
+    fn failures(&self, results: impl IntoIterator<Item = Result<(), Cause>>) -> Vec<TicketError> {
+        let failure = |(lock, result): (_, Result<_, _>)| {
+            self.failure(lock, result.map_err(|cause| self.error(cause, lock)), true)
+        };
+        (0..).zip(results).filter_map(failure).collect()
     }
 
     /// Records a loss that a confirmation or a release has revealed.
@@ -87,10 +106,12 @@ impl Holder {
         match self.release_step(index, now) {
             ReleaseStep::Now if let Some(permit) = admit() => {
                 let span = tracing::debug_span!("release", key = &*lock.key, token = lock.token);
-                Either::Right(ExplicitRelease::new(&self.shared, permit, lock.clone(), now).instrument(span))
+                let mut release = ExplicitRelease::new(&self.shared, permit, lock.clone(), now);
+                release.acquisition = Some(&self.acquisition);
+                Either::Right(release.instrument(span))
             }
             ReleaseStep::Now => {
-                quotas.release_in_background(lock.clone());
+                self.release_in_background(lock);
                 Either::Left(
                     ready(Err(self.error(Cause::ClientCapacity(quotas.max_pending()), index))).boxed(),
                 )
@@ -98,10 +119,14 @@ impl Holder {
             ReleaseStep::At(time) => {
                 let lease = Lease { holder: self.clone(), index };
                 let permit = quotas.admit_unbounded(QuotaClass::Ending);
-                Either::Left(lease.defer_release(time, permit, is_block_end).boxed())
+                Either::Left(lease.defer_release(time, permit).boxed())
             }
             ReleaseStep::Never => Either::Left(ready(Ok(())).boxed()),
         }
+    }
+
+    fn release_in_background(&self, lock: &Lock) {
+        self.shared.quotas.release_in_background(lock.clone(), Some(Arc::clone(&self.acquisition)));
     }
 }
 
@@ -116,7 +141,7 @@ impl<'a> PendingEnd<'a> {
         let end = |it: &mut Lifecycle| {
             let step = event(it, now)?;
             shared.quotas.add(QuotaClass::Ending);
-            Ok((step, it.fails_only_for_loss()))
+            Ok((step, it.is_block_end()))
         };
         let (step, is_block_end) = acquisition.update_with(end, || shared.connection_error())?;
         // A close waits for a confirmation as it does for a block.
@@ -139,15 +164,14 @@ impl<'a> PendingEnd<'a> {
     ) -> Result<(), TicketError> {
         let mut failures = Vec::new();
         if self.step == EndStep::Confirm {
-            failures = Box::pin(self.holder.confirm_each()).await;
-            self.end_confirmation();
+            failures = Box::pin(self.confirm()).await;
         }
         let (holder, locks) = (&*self.holder, self.holder.acquisition.locks.as_slice());
         match self.step {
-            EndStep::Release if always_waits || failures.iter().all(TicketError::is_not_held) => {
+            EndStep::Release if always_waits || !failures.iter().any(TicketError::is_release_unconfirmed) => {
                 // From here on, each release continues by itself if this future is dropped.
                 self.step = EndStep::Expire;
-                // The release reports an outage itself, if it has not ended.
+                // The release reports any other failure itself, if its cause remains.
                 failures.retain(TicketError::is_not_held);
                 let release = |index, lock| {
                     let release = holder.release(index, lock, self.started_at, self.is_block_end);
@@ -168,7 +192,23 @@ impl<'a> PendingEnd<'a> {
                 failures.extend((0..locks.len()).map(|lock| holder.error(Cause::Closed, lock)));
             }
         }
-        outcome(failures, self.is_block_end.then_some(on_unconfirmed))
+        // A loss takes precedence. Otherwise an explicit release reports that it has had no success response.
+        let is_explicit = || holder.acquisition.read(Lifecycle::end_kind) == Some(EndKind::Release);
+        let reports_all =
+            !failures.is_empty() && !failures.iter().any(TicketError::is_not_held) && is_explicit();
+        outcome(failures, (self.is_block_end && !reports_all).then_some(on_unconfirmed))
+    }
+
+    /// Runs the step [`EndStep::Confirm`]. Without a response, or after the drain timeout, no release is sent in time.
+    async fn confirm(&mut self) -> Vec<TicketError> {
+        let results = self.holder.confirm_each().await;
+        self.end_confirmation();
+        let unconfirmed = |why| Err(Cause::ReleaseUnconfirmed { is_deferred: false, why, sent: false });
+        self.holder.failures(results.into_iter().map(|result| match result {
+            Err(Cause::RenewalUnconfirmed(why)) => unconfirmed(why),
+            Ok(()) if self.step == EndStep::Expire => unconfirmed(None),
+            result => result,
+        }))
     }
 
     fn end_confirmation(&mut self) {
@@ -188,21 +228,28 @@ impl Drop for PendingEnd<'_> {
         if self.step == EndStep::Release {
             for lease in holder.leases() {
                 match holder.release_step(lease.index, holder.shared.now()) {
-                    ReleaseStep::Now => holder.shared.quotas.release_in_background(lease.lock().clone()),
+                    ReleaseStep::Now => holder.release_in_background(lease.lock()),
                     ReleaseStep::At(time) => {
                         let permit = holder.shared.quotas.admit_dropped(lease.lock());
-                        drop(permit.map(|permit| lease.defer_release(time, permit, false)));
+                        drop(permit.map(|permit| lease.defer_release(time, permit)));
                     }
                     ReleaseStep::Never => {}
                 }
             }
         }
-        holder.acquisition.update(Lifecycle::finish);
+        let outcome = holder.acquisition.update(|lifecycle| {
+            lifecycle.finish();
+            lifecycle.outcome().filter(|loss| loss.reason == LossReason::NotHeld)
+        });
+        // Only now, so that one line names all locks of a set.
+        if let Some(lock) = outcome.and_then(|loss| holder.acquisition.locks.get(loss.lock?)) {
+            holder.acquisition.log_revealed_loss(lock.token);
+        }
         holder.shared.quotas.remove(QuotaClass::Ending);
     }
 }
 
-/// A block fails only for a loss. Any other failure does not undo work that ran within its lease, and goes to
+/// The end of a block fails only for a loss. Any other failure does not undo work that ran within its lease, and goes to
 /// `on_unconfirmed`.
 fn outcome(
     mut failures: Vec<TicketError>,

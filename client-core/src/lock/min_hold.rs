@@ -11,45 +11,37 @@ use crate::lease::holder::{Holder, Lease};
 use crate::lock::end::PendingEnd;
 use crate::lock::release::ReleaseJob;
 use crate::operation::error::{Cause, TicketError};
-use crate::operation::input::MAX_LEASE;
 use crate::state::lifecycle::{Lifecycle, ReleaseStep};
 use crate::state::quota::{Permit, QuotaClass, Release};
-use crate::system::clock::nanos;
 
 /// The pause after a deferred release that has failed without a response.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 impl Lease {
     /// Starts a release that takes effect at the time `at`. It continues if the future of its outcome is dropped, and a
-    /// close waits for its `permit`. `is_block_end` says whether the outcome must reveal a loss.
+    /// close waits for its `permit`.
     pub(super) fn defer_release(
         self,
         at: u64,
         permit: Permit,
-        is_block_end: bool,
     ) -> impl Future<Output = Result<(), TicketError>> {
         let (sender, outcome) = oneshot::channel();
         let (lease, request) = (self.clone(), self.request_deferral(at));
         self.holder.shared.spawn(async move {
-            let mut result = request.await;
+            let result = request.await;
             if result.as_ref().is_err_and(TicketError::is_release_unconfirmed) {
                 lease.clone().repeat_in_background(at);
             }
-            // The lease then enforces the minimum, so a failure only makes the lock end later.
-            if !is_block_end && lease.covers(at) {
-                log_failure(std::mem::replace(&mut result, Ok(())));
+            match sender.send(result) {
+                Err(Err(error)) if error.is_not_held() => {
+                    lease.holder.acquisition.log_revealed_loss(lease.lock().token);
+                }
+                Err(unreported) => log_failure(unreported),
+                Ok(()) => {}
             }
             drop(permit);
-            if let Err(unreported) = sender.send(result) {
-                log_failure(unreported);
-            }
         });
         outcome.map(move |outcome| outcome.unwrap_or_else(|_| Err(self.error(Cause::Closed))))
-    }
-
-    /// Whether the first lease, which a minimum hold raises, lasts until the time `at`.
-    fn covers(&self, at: u64) -> bool {
-        at.saturating_sub(self.holder.acquisition.read(Lifecycle::granted_at)) <= nanos(MAX_LEASE)
     }
 
     /// One deferred release, whose 5 s deadline starts now.
@@ -65,7 +57,8 @@ impl Lease {
         let shared = Arc::clone(&self.holder.shared);
         let Some(permit) = shared.quotas.admit_dropped(self.lock()) else { return };
         shared.spawn(async move {
-            log_failure(self.repeat(at, self.request_deferral(at)).await);
+            // The first failure has been reported, and another one changes nothing.
+            drop(self.repeat(at, self.request_deferral(at)).await);
             drop(permit);
         });
     }

@@ -18,7 +18,7 @@ use crate::lock::orphan::resolve;
 use crate::operation::error::{Cause, TicketError};
 use crate::operation::retry::Retry;
 use crate::session::Kind;
-use crate::state::acquisition::Lock;
+use crate::state::acquisition::{Acquisition, Lock};
 use crate::state::quota::{Background, Compensation, Permit, RELEASE_TIMEOUT, Release};
 
 /// Maximum number of background releases in flight.
@@ -28,17 +28,19 @@ const MAX_BACKGROUND_RELEASES: usize = 512;
 pub(crate) struct ReleaseJob {
     token: u64,
     deferred_to: Option<u64>,
+    /// See [`Release::acquisition`].
+    acquisition: Option<Arc<Acquisition>>,
     retry: Retry,
 }
 
 impl ReleaseJob {
     pub(super) fn new(shared: &Arc<Shared>, release: Release) -> Self {
-        let Release { lock: Lock { key, token }, deferred_to, permit, until } = release;
+        let Release { lock: Lock { key, token }, deferred_to, acquisition, permit, until } = release;
         let kind = match deferred_to {
             None => Kind::Release { token },
             Some(release_at) => Kind::DeferRelease { token, release_at },
         };
-        Self { token, deferred_to, retry: Retry::new(shared, key, kind, permit, until) }
+        Self { token, deferred_to, acquisition, retry: Retry::new(shared, key, kind, permit, until) }
     }
 
     /// The rest of the minimum hold.
@@ -81,29 +83,35 @@ impl Future for ReleaseJob {
 }
 
 /// A release that a caller awaits. If dropped before completion, it continues in the background.
-pub(crate) struct ExplicitRelease(Option<ReleaseJob>);
+pub(crate) struct ExplicitRelease<'a> {
+    job: Option<ReleaseJob>,
+    /// See [`Release::acquisition`]. Borrowed, because only a release that is dropped needs it.
+    pub(super) acquisition: Option<&'a Arc<Acquisition>>,
+}
 
-impl ExplicitRelease {
+impl ExplicitRelease<'_> {
     pub(crate) fn new(shared: &Arc<Shared>, permit: Permit, lock: Lock, now: u64) -> Self {
         let until = now.saturating_add(RELEASE_TIMEOUT);
-        Self(Some(ReleaseJob::new(shared, Release { lock, deferred_to: None, permit, until })))
+        let release = Release { lock, deferred_to: None, acquisition: None, permit, until };
+        Self { job: Some(ReleaseJob::new(shared, release)), acquisition: None }
     }
 }
 
-impl Future for ExplicitRelease {
+impl Future for ExplicitRelease<'_> {
     type Output = Result<(), TicketError>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        let Some(job) = &mut self.0 else { return Poll::Pending };
+        let Some(job) = &mut self.job else { return Poll::Pending };
         let outcome = ready!(Pin::new(job).poll(cx));
-        self.0 = None;
+        self.job = None;
         Poll::Ready(outcome)
     }
 }
 
-impl Drop for ExplicitRelease {
+impl Drop for ExplicitRelease<'_> {
     fn drop(&mut self) {
-        if let Some(mut job) = self.0.take() {
+        if let Some(mut job) = self.job.take() {
+            job.acquisition = self.acquisition.cloned();
             job.retry.move_to_another_task();
             let quotas = Arc::clone(&job.retry.shared.quotas);
             let lock = Lock { key: Arc::clone(&job.retry.key), token: job.token };
@@ -135,8 +143,9 @@ pub(crate) async fn compensate(shared: Arc<Shared>, mut queue: mpsc::UnboundedRe
     }
 }
 
-async fn in_background(job: ReleaseJob) {
-    if let Err(error) = job.await {
+async fn in_background(mut job: ReleaseJob) {
+    if let Err(error) = (&mut job).await {
+        job.acquisition.filter(|_| error.is_not_held()).inspect(|it| it.log_revealed_loss(job.token));
         log_failed_release(&error);
     }
 }

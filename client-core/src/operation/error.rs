@@ -173,6 +173,8 @@ pub(crate) enum Cause {
          lease had already expired"
     )]
     ReleasedOrExpired,
+    #[error("release not sent yet: a clone of the block is still in use, and the last one releases the lock")]
+    BlockInUse,
     #[error(
         "renewal rejected: the maximum hold time (--max-hold) is reached, or a cluster node runs a version \
          without renewal support; the previous expiry stands"
@@ -180,7 +182,7 @@ pub(crate) enum Cause {
     NotRenewed,
     #[error("renewal not confirmed within 5 s; the previous expiry stands")]
     RenewalUnconfirmed(#[source] Option<Arc<At<ConnectionError>>>),
-    #[error("adoption not confirmed within 5 s; if it took effect, the lock expires with its lease")]
+    #[error("adoption not confirmed; if it took effect, the lock expires with its lease")]
     AdoptionUnconfirmed(#[source] Option<Arc<At<ConnectionError>>>),
     #[error("the leader's value was not confirmed within 5 s; the lock was released")]
     DeclarationUnconfirmed(#[source] Option<Arc<At<ConnectionError>>>),
@@ -294,7 +296,9 @@ impl Cause {
             | Self::ReaderStalled => ErrorKind::InsufficientLease,
             Self::NotHeld | Self::Lost(_) | Self::Stopped => ErrorKind::NotHeld,
             Self::ForeignGrant { .. } => ErrorKind::WrongDomain,
-            Self::ReleaseUnconfirmed { .. } | Self::ReleasedOrExpired => ErrorKind::ReleaseUnconfirmed,
+            Self::ReleaseUnconfirmed { .. } | Self::ReleasedOrExpired | Self::BlockInUse => {
+                ErrorKind::ReleaseUnconfirmed
+            }
             Self::Refused(error) => error.what.configuration().unwrap_or(ErrorKind::NotConnected),
             Self::BadTls(_) => ErrorKind::Tls,
             Self::Invalid(_) => ErrorKind::InvalidInput,

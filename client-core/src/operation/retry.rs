@@ -108,6 +108,8 @@ impl Retry {
             QuotaClass::Cleanup
         } else if self.is_release() {
             QuotaClass::Release
+        } else if let Kind::Adopt { .. } = self.kind {
+            QuotaClass::AdoptedKey
         } else {
             QuotaClass::Renewal
         }

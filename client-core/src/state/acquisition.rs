@@ -130,6 +130,18 @@ impl Acquisition {
         LossCause { reason, connection_error: self.connection_error.get_or_init(connection_error).clone() }
     }
 
+    /// Logs a loss that the end of a block has revealed, unless one is already logged. The caller does not learn of it
+    /// if the block has failed with its own error, or if the release runs in the background.
+    pub(crate) fn log_revealed_loss(&self, token: u64) {
+        let lock = self.locks.iter().position(|lock| lock.token == token);
+        let mut state = self.state.lock();
+        let loss = lock.and_then(|lock| state.lifecycle.loss_of_block(lock));
+        if let Some(loss) = loss.filter(|_| !std::mem::replace(&mut state.is_loss_logged, true)) {
+            drop(state);
+            self.log_loss(loss);
+        }
+    }
+
     /// The end of a block also reports its loss, but the process may be killed before then. This writes a single line
     /// for all keys, because a set can have hundreds.
     #[cold]

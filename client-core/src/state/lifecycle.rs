@@ -207,7 +207,7 @@ pub(crate) enum RenewalStep {
 pub(crate) enum EndKind {
     /// A scope has ended, normally or with an error.
     Exit,
-    /// An explicit release. Except in a `hold`, it is also sent after a loss.
+    /// An explicit release, which succeeds only after a success response. Except in a `hold`, it is also sent after a loss.
     Release,
     /// Like the last exit, but no caller waits for the outcome.
     Discard,
@@ -321,7 +321,8 @@ impl Lifecycle {
             self.observe(now);
             self.loss.map_or(Ok(()), |loss| Err(StartError::Lost(loss.lock.unwrap_or(0), loss.reason)))?;
         } else {
-            self.check(now, 0)?;
+            // A closing client waits for a running block, which may need an inner scope in order to finish.
+            self.check(Moment { is_closing: now.is_closing && !self.has_block(), ..now }, 0)?;
         }
         let scopes = self.scopes();
         self.stage = LockStage::Running(if nesting == Nesting::Counted { scopes + 1 } else { scopes.max(1) });
@@ -602,7 +603,7 @@ impl Lifecycle {
 
     pub(crate) fn release_step(&self, lock: usize, now: u64) -> ReleaseStep {
         // Only the response to a release can report a loss that is not in the outcome yet.
-        let is_reported = self.fails_only_for_loss() && self.outcome().is_some();
+        let is_reported = self.is_block_end() && self.outcome().is_some();
         match self.leases.get(lock) {
             Some(LeaseState { expiry: None, .. }) if is_reported => ReleaseStep::Never,
             Some(&LeaseState { expiry: Some(_), not_before: Some(at), .. }) if at > now => {
@@ -617,7 +618,14 @@ impl Lifecycle {
         let loss = self.new_loss(LossReason::NotHeld, Some(lock));
         if let LockStage::Ending(end) = &mut self.stage {
             end.outcome.get_or_insert(loss);
+            self.lose(lock, LossReason::NotHeld);
         }
+    }
+
+    /// The loss that a response `N` at the end means. `None` if no block has relied on the lock.
+    pub(crate) fn loss_of_block(&self, lock: usize) -> Option<Loss> {
+        let has_run = |end: End| end.is_block && end.kind != EndKind::Abandon;
+        self.end_record().is_some_and(has_run).then(|| self.new_loss(LossReason::NotHeld, Some(lock)))
     }
 
     /// Makes the outcome final.
@@ -690,9 +698,8 @@ impl Lifecycle {
         self.end_record().map_or(self.stage != LockStage::Granted, |end| end.is_block)
     }
 
-    /// Whether the end is that of a block, which no other failure of the release undoes. The explicit release of a
-    /// plain ticket reports every failure.
-    pub(crate) fn fails_only_for_loss(&self) -> bool {
+    /// Whether the end reports a loss as that of a block. The explicit release of a plain ticket only reports its response.
+    pub(crate) fn is_block_end(&self) -> bool {
         self.end_record().is_some_and(|end| end.kind == EndKind::Exit || end.is_block && self.rules.is_hold)
     }
 

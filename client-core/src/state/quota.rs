@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use tokio::sync::mpsc;
 
-use crate::state::acquisition::Lock;
+use crate::state::acquisition::{Acquisition, Lock};
 pub(crate) use crate::state::lifecycle::RELEASE_TIMEOUT;
 
 /// Maximum number of dropped tickets awaiting release and, separately, of cleanups.
@@ -26,6 +26,10 @@ pub(crate) enum QuotaClass {
     Late,
     Release,
     Renewal,
+    /// An adoption, which lasts until it is answered. A set counts once.
+    Adoption,
+    /// The request of an adoption for one key. The adoptions and their key limit bound these.
+    AdoptedKey,
     /// The release of a dropped ticket.
     Dropped,
     /// A lock whose end is decided, but not complete. The number of tickets bounds these.
@@ -38,7 +42,7 @@ pub(crate) enum QuotaClass {
 #[derive(Debug)]
 pub(crate) struct Quotas {
     max_pending: usize,
-    pending: [AtomicUsize; 8],
+    pending: [AtomicUsize; 10],
     compensations: mpsc::UnboundedSender<Compensation>,
     now: fn() -> u64,
 }
@@ -54,6 +58,8 @@ pub(crate) struct Release {
     pub(crate) lock: Lock,
     /// The end of the minimum hold, at which the server is to release the lock.
     pub(crate) deferred_to: Option<u64>,
+    /// The locks that the release ends, if a block may have relied on them.
+    pub(crate) acquisition: Option<Arc<Acquisition>>,
     pub(crate) permit: Permit,
     pub(crate) until: u64,
 }
@@ -80,7 +86,7 @@ pub(crate) type Background = Pin<Box<dyn Future<Output = ()> + Send>>;
 impl Release {
     pub(crate) fn new(permit: Permit, lock: Lock) -> Self {
         let until = (permit.quotas.now)().saturating_add(RELEASE_TIMEOUT);
-        Self { lock, deferred_to: None, permit, until }
+        Self { lock, deferred_to: None, acquisition: None, permit, until }
     }
 }
 
@@ -108,6 +114,8 @@ impl Quotas {
             | QuotaClass::Late
             | QuotaClass::Release
             | QuotaClass::Renewal
+            | QuotaClass::Adoption
+            | QuotaClass::AdoptedKey
             | QuotaClass::Ending => (self.pending(class), self.max_pending),
             QuotaClass::Dropped | QuotaClass::Cleanup => (self.pending(class), MAX_DROPPED),
         };
@@ -139,10 +147,10 @@ impl Quotas {
         &self.pending[class as usize]
     }
 
-    /// Releases the lock of a dropped ticket.
-    pub(crate) fn release_in_background(self: &Arc<Self>, lock: Lock) {
+    /// Releases a lock whose outcome no caller awaits. See [`Release::acquisition`].
+    pub(crate) fn release_in_background(self: &Arc<Self>, lock: Lock, acquisition: Option<Arc<Acquisition>>) {
         if let Some(permit) = self.admit_dropped(&lock) {
-            self.compensate(Compensation::New(Release::new(permit, lock)));
+            self.compensate(Compensation::New(Release { acquisition, ..Release::new(permit, lock) }));
         }
     }
 

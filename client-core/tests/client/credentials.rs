@@ -65,6 +65,7 @@ async fn an_invalid_secret_file_fails_the_build() {
     for (secret, file, expected) in [
         ("", "missing", "cannot read secret_file missing: "),
         ("", "/dev/null", "cannot read secret_file /dev/null: "),
+        ("", "/dev/zero", "file is larger than 64 KiB"),
         ("secret", "missing", "both secret and secret_file are set"),
     ] {
         let error = builder().address(UNREACHABLE).secret(secret).secret_file(file).build().unwrap_err();

@@ -16,8 +16,8 @@ use tracing::{Dispatch, Event, Level, Metadata, Subscriber};
 
 use crate::common::lock_server::{Behaviour, LockServer};
 use crate::common::scripted::{Intro, Scripted};
-use crate::common::secs;
 use crate::common::simulated::{UNREACHABLE, connect, new_address};
+use crate::common::{poll_once, secs};
 
 struct Warnings(Sender<String>);
 
@@ -93,6 +93,44 @@ async fn the_loss_of_a_block_that_never_polls_is_logged_once_when_it_is_declared
         guard.unwrap().release().await.unwrap_err();
         broker.close().await;
         assert_eq!(losses(&log), [""; 0]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_loss_that_only_the_end_of_a_block_reveals_is_logged_once() {
+    let (log, _capture) = capture_warnings();
+    // The end is awaited, cancelled while its requests are in flight, or never started.
+    for (is_polled, is_awaited, expected) in [
+        (true, true, r#""b" 8 "not_held" "c""#),
+        (true, false, r#""b" 8 "not_held""#),
+        (false, false, r#""b" 8 "not_held""#),
+    ] {
+        for min_hold in [0, 20] {
+            let server = Scripted::listen();
+            let broker = connect([&server.address, UNREACHABLE]);
+            let mut peer = server.accept(&Intro::complete(&server.address)).await;
+            let grant = async {
+                let owners = [vec![peer.next_acquire().await], peer.links.clone()].concat();
+                for ((token, key), owner) in (7..).zip(["a", "b", "c"]).zip(owners) {
+                    peer.grant(owner, token, 30_000, key).await;
+                }
+            };
+            let options = HoldOptions::default().with_hold_at_least(secs(min_hold));
+            let (guard, ()) = tokio::join!(broker.hold_guard_all(["a", "b", "c"], options), grant);
+            let mut end = Box::pin(guard.unwrap().release());
+            assert!(!is_polled || poll_once(&mut end).is_pending());
+            let end = is_awaited.then_some(end).map(tokio::spawn);
+            for _ in 0..3 {
+                peer.next().await;
+            }
+            for (token, key) in [(8, "b"), (9, "c")] {
+                peer.not_held(token, key).await;
+                sleep(secs(1)).await;
+            }
+            sleep(secs(5)).await;
+            assert!(end.is_none_or(|end| end.is_finished()));
+            assert_eq!(losses(&log), [expected], "{is_polled} {is_awaited} {min_hold}");
+        }
     }
 }
 

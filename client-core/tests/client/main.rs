@@ -5,6 +5,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::wildcard_enum_match_arm)]
 
 mod adapters;
+mod adoption;
 mod blocking;
 mod blocks;
 mod bridge;
@@ -29,6 +30,7 @@ mod outages;
 mod outcomes;
 mod overload;
 mod recovery;
+mod releases;
 mod renewals;
 mod sections;
 mod shares;

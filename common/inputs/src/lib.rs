@@ -32,7 +32,7 @@ mod variables;
 pub use admin_url::AdminUrl;
 #[cfg(feature = "arguments")]
 pub use arguments::{arguments, unquoted_variables};
-pub use credential_file::read_credential;
+pub use credential_file::{SECRET_BYTES, read_credential, read_secret_file};
 pub use doubt::{Doubt, doubt};
 pub use env_file::{path_defect, unquote};
 pub use invisible::{Invisible, escape_invisible, invisible, is_invisible};

@@ -20,7 +20,7 @@ impl AdminSecret {
     /// A message with the path and the cause, if the file is unreadable or invalid.
     pub fn read(path: &Path) -> Result<Self, String> {
         let wrong = |problem: String| format!("--admin-secret-file {}: {problem}", path.display());
-        let bytes = ticketing_inputs::read_credential(path).map_err(|error| wrong(error.to_string()))?;
+        let bytes = ticketing_inputs::read_secret_file(path).map_err(|error| wrong(error.to_string()))?;
         let secrets = ticketing_inputs::secrets(&bytes).map_err(|problem| wrong(problem.to_string()))?;
         let first = secrets.first().ok_or_else(|| wrong("no secret found".to_owned()))?;
         Ok(Self::new(first))

@@ -7,9 +7,7 @@ use std::path::{Path, PathBuf};
 
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use ticketing_inputs::BadPem;
-
-/// The maximum size of a secret file in bytes, far more than any secret needs.
-pub const SECRET_BYTES: u64 = 64 * 1024;
+pub use ticketing_inputs::SECRET_BYTES;
 
 /// The maximum size of a PEM file in bytes, enough for a system's whole CA bundle.
 const PEM_BYTES: u64 = 1024 * 1024;

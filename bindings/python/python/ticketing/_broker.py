@@ -505,8 +505,8 @@ class TicketBroker:
         `grant` is a `Grant`, its JSON text or its `dict`, from an SDK in any language. A grant has one adopter: its
         token is invalid afterwards. To pass the lock on, `detach` the new ticket. To extend it without a ticket, call `renew`.
 
-        A list of grants, or a JSON array, returns `Tickets`. The locks are adopted in key order, and those already
-        adopted are released if a later one fails. A cancelled adoption releases its locks too.
+        A list of grants, or a JSON array, returns `Tickets`. If its first key in bytewise order fails, nothing changes. If
+        another fails, or the call is cancelled, all locks are released. In an outage, the call can last as long as the lease.
 
         Raises `TicketNotHeld` if the grant was already adopted, has expired or is forged, `TicketInvalidInput` if it is
         malformed, `TicketUnsupported` if the server has no adoption, and the other errors of `Ticket.renew`.

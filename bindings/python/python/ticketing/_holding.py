@@ -195,8 +195,9 @@ class TicketBase(WorkerOwner, StopSource):
         the lock since), and `TicketReleaseUnconfirmed` if no response arrived. A second release
         raises `TicketNotHeld`.
 
-        The ticket of a `hold` ends as its block would: any loss raises `TicketNotHeld` with a `loss_reason`, and an
-        unconfirmed release is only logged. Any thread, task or event loop may release it.
+        The ticket of a `hold` raises `TicketNotHeld` with a `loss_reason` after any loss. Any thread, task or event loop
+        may release it. `TicketReleaseUnconfirmed` does not undo the work, so never repeat work because of it. To only log
+        it, end the hold by leaving a `with ticket:` block.
         """
         await run(self._handle.release)
 
@@ -288,8 +289,10 @@ class TicketBase(WorkerOwner, StopSource):
                         self._exit_in_background()
                     else:
                         run_sync(end)
-                except TicketError as failure:
-                    _report_loss(failure, error)
+                except TicketError:
+                    # The block's own exception takes precedence, and the core has logged the loss.
+                    if error is None:
+                        raise
                 if error is None and "django.db" in sys.modules:
                     warn_if_uncommitted(self._handle, stacklevel=4)
 
@@ -308,8 +311,10 @@ class TicketBase(WorkerOwner, StopSource):
                         end().submit()
                     else:
                         await run(end)
-                except TicketError as failure:
-                    _report_loss(failure, error)
+                except TicketError:
+                    # The block's own exception takes precedence, and the core has logged the loss.
+                    if error is None:
+                        raise
 
     def _stop_workers(self, error: BaseException | None) -> bool:
         """Signals the threads of an interrupted block. Returns whether its last worker will release the lock.
@@ -358,13 +363,6 @@ class TicketBase(WorkerOwner, StopSource):
             warn_discarded(self._keys(), "stays held until its lease expires, because its ticket was discarded")
         else:
             _warn(f"{self!r} was never released, so its lease expires", ResourceWarning, source=self, stacklevel=2)
-
-
-def _report_loss(loss: TicketError, error: BaseException | None) -> None:
-    """Raises the error of a block's end, unless that would mask the block's own exception."""
-    if error is None:
-        raise loss
-    logger.warning("block failed with %s, and lost its lock: %s", type(error).__name__, loss)
 
 
 def _check_callback(callback: object) -> None:

@@ -1,9 +1,11 @@
 """Keys and lists of keys."""
 
 from collections.abc import Iterable
+from itertools import islice
 from typing import Any, Protocol, cast
 
 from ._errors import TicketInvalidInput
+from ._ticketing import MAX_KEY_LIST
 from ._ticketing import key_for as key_for_bytes
 
 
@@ -43,7 +45,12 @@ def to_keys(keys: Any) -> list[str]:
     """Converts a collection or an iterator. Rejects a string, which would yield one key per character."""
     if not is_key_list(keys):
         raise TypeError(f"keys must be an iterable of keys, such as ['a', 'b'], not {keys!r}")
-    return [to_key(key, "each key") for key in keys]
+    return [to_key(key, "each key") for key in read_keys(keys)]
+
+
+def read_keys[K](keys: Iterable[K]) -> list[K]:
+    """Reads just enough for the core to reject a list that is too long, because an iterator can be endless."""
+    return list(islice(keys, MAX_KEY_LIST + 1))
 
 
 def is_key_list(value: object) -> bool:
@@ -57,7 +64,8 @@ def is_string_like(value: Any) -> bool:
     has_own_str = any("__str__" in vars(cls) for cls in type(value).__mro__[:-1])
     if not has_own_str or not hasattr(value, "__iter__") or hasattr(value, "__next__"):
         return False
-    return list(value) == list(str(value))
+    text = str(value)
+    return list(islice(value, len(text) + 1)) == list(text)
 
 
 def describe_keys(keys: object) -> str:

@@ -15,7 +15,7 @@ from ._django_transaction import reject_open_transaction
 from ._holder_threads import record_block
 from ._holding import TicketBase
 from ._inherited import enter_block
-from ._keys import describe_keys, to_key
+from ._keys import describe_keys, read_keys, to_key
 from ._loop import loop_mailbox, require_loop
 from ._misuse import HOLD_USAGE, is_generator_function, result_checker, warn_discarded, warn_in_loop, warn_of_template
 from ._stop import StopEvent
@@ -44,7 +44,7 @@ class LockBase[H: TicketBase]:
         self._stop = stop
         self._client = client
         #: Lazy strings are evaluated for each acquire, because a decorator is applied at import time.
-        self._keys: Any = list(keys) if self._result_type is Tickets else keys
+        self._keys: Any = read_keys(keys) if self._result_type is Tickets else keys
         self._options: Options = options
         self._ticket: H | None = None
         self._canceller: Canceller | None = None
@@ -246,7 +246,8 @@ class HoldBase[H: TicketBase](LockBase[H]):
 
         It has the options and errors of `TicketBroker.hold`, so with `wait=0` a held key raises `TicketTimeout`.
         Each call returns a new ticket, which is auto-renewed until its `release`. Any thread, task or event loop may
-        call that, and it raises `TicketNotHeld` after a loss. A `with ticket:` also releases on exit.
+        call that, and it raises `TicketNotHeld` after a loss. A `with ticket:` also releases on exit, and
+        only logs a release that gets no response, for which `release` raises `TicketReleaseUnconfirmed`.
         In a forked child, both raise `TicketForked`, and the parent keeps the lock.
 
         No task is cancelled: check `ticket.should_stop()`, or use `ticket.on_lost`. `release` does not wait for
@@ -265,7 +266,8 @@ class HoldBase[H: TicketBase](LockBase[H]):
         >>> async def start_import(broker: "TicketBroker") -> "Ticket":
         ...     return await broker.hold("import", keep=3600).acquire()
         >>> async def finish_import(ticket: "Ticket") -> None:
-        ...     await ticket.release()
+        ...     async with ticket:
+        ...         print("commit with the token", ticket.token)
         """
         self._origin = None
         return self._unscoped_ticket(await (run if self._stop is None else self._stop._run)(self._request))

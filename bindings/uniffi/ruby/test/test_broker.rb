@@ -74,9 +74,10 @@ class BrokerTest < Minitest::Test
     [%w[acquire k], %w[try_acquire k], %w[campaign k a], ['adopt']].each do |call, *args|
       run = ->(&block) { broker.public_send(call, *(args.empty? ? [broker.acquire('k').detach] : args), &block) }
       assert_equal :not_held, assert_raises(Ticketing::NotHeld) { run.call(&lose) }.loss_reason
-      assert_output(nil, /raised an exception, and its lock was lost/) do
+      _, log = capture_subprocess_io do
         assert_raises(ZeroDivisionError) { run.call { |ticket| lose.call(ticket) || (1 / 0) } }
       end
+      assert_match(/lock was lost while its block was running key="k"/, log)
     end
   end
 

@@ -227,7 +227,7 @@ async fn release_links(
 ) {
     // Dropping the guard would charge the release to the quota of acquires.
     let release = |grant: GrantGuard| {
-        shared.quotas.release_in_background(grant.lock.clone());
+        shared.quotas.release_in_background(grant.lock.clone(), None);
         grant.take();
     };
     for Link { key, owner, response } in links {

@@ -262,7 +262,7 @@ impl World {
         );
         if kind == EndKind::Exit || kind == EndKind::Release && is_hold {
             let fails = matches!(step, EndStep::ExpireAndFail(_));
-            self.require(fails == is_lost && self.machine.fails_only_for_loss(), "its caller learns of that");
+            self.require(fails == is_lost && self.machine.is_block_end(), "its caller learns of that");
             let is_ambiguous = self.now.time > 0 && self.min_hold < self.now.time + RELEASE_TIMEOUT;
             self.require(
                 fails || (is_hold && is_ambiguous) == (step == EndStep::Confirm),

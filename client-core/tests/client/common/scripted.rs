@@ -30,6 +30,7 @@ pub(crate) enum Request {
     Extend { wait: u8, owner: u64, limit: u16 },
     Declare { token: u64, value: String },
     Observe { wait: u8, id: u64, seen: u64 },
+    Adopt { token: u64, owner: u64 },
 }
 
 pub(crate) trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
@@ -223,6 +224,10 @@ impl Peer {
         self.send(Response::Released { token, key: Key::new(key).unwrap() }).await;
     }
 
+    pub(crate) async fn not_held(&mut self, token: u64, key: &str) {
+        self.send(Response::NotHeld { token, key: Key::new(key).unwrap() }).await;
+    }
+
     pub(crate) async fn renewed(&mut self, token: u64, ends_ms: u32, key: &str) {
         self.send(Response::Renewed { token, ends_ms, key: Key::new(key).unwrap() }).await;
     }
@@ -325,6 +330,7 @@ fn to_request(frame: frame::Request<'_>) -> Request {
         frame::Request::Declare { token, value, .. } => Request::Declare { token, value: value.to_string() },
         frame::Request::Observe { wait, id, seen, .. } => Request::Observe { wait, id, seen },
         frame::Request::DeferRelease { token, delay_ms, .. } => Request::DeferRelease { token, delay_ms },
+        frame::Request::Adopt { token, owner, .. } => Request::Adopt { token, owner },
         other => panic!("unknown request {other:?}"),
     }
 }

@@ -202,7 +202,7 @@ fn unscoped(broker: &blocking::TicketBroker) -> Result<()> {
         stop_when_ready(move || client.close());
     }
     function(blocking_worker(guard.monitor()), || broker.close())?;
-    Ok(guard.release()?)
+    Ok(guard.exit()?)
 }
 
 fn block(broker: &blocking::TicketBroker) -> Result<()> {

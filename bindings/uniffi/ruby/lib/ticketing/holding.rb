@@ -114,8 +114,8 @@ module Ticketing
     # ReleaseUnconfirmed if no response arrived; at worst, the lock is held until its lease expires. With
     # several locks, the error describes one failure and Error#others the rest. All other locks were released.
     #
-    # The ticket of Broker#hold raises NotHeld with a +loss_reason+ if the lock was lost, and only warns about any other
-    # failure. A second release raises NotHeld without a +loss_reason+.
+    # The ticket of Broker#hold raises NotHeld with a +loss_reason+ if the lock was lost. ReleaseUnconfirmed does not
+    # undo the work, so never repeat work because of it. A second release raises NotHeld without a +loss_reason+.
     def release
       Native.request { @native.begin_release }
       nil
@@ -124,7 +124,8 @@ module Ticketing
     # Releases the lock in the background, without blocking.
     def discard
       # The outcome of a hold's block needs that of the release, and a collected request is cancelled.
-      Native.call { @discards && @native.is_hold && !ended? ? @discards << @native.begin_release : @native.discard }
+      is_in_hold = @discards && @native.is_hold && !ended?
+      Native.call { is_in_hold ? @discards << @native.begin_exit(false) : @native.discard }
       nil
     end
 

@@ -62,10 +62,9 @@ module Ticketing
 
       def end_block(ticket, has_failed)
         ticket.end_block(has_failed)
-      rescue Error => e
+      rescue Error
+        # The block's own exception takes precedence, and the core has logged the loss.
         raise unless has_failed
-
-        warn "ticketing: the block raised an exception, and its lock was lost: #{e.message}" unless e.is_a?(Forked)
       end
     end
   end

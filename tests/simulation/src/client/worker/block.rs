@@ -131,7 +131,7 @@ impl Worker {
                 let guard =
                     self.broker.hold_guard_with(&acquire.key, options.with_limit(acquire.limit)).await?;
                 until_signal(&guard, work(Block::clone(&guard))).await;
-                guard.release().await
+                guard.exit().await
             }),
             None => Box::pin(self.broker.hold_with(&acquire.key, options.with_limit(acquire.limit), work)),
         };
