@@ -1,6 +1,7 @@
 //! Every descendant except a daemon is supervised, and no other process is. `timeout` creates a process group.
 
 use std::os::unix::fs::PermissionsExt as _;
+use std::process::Command;
 use std::time::Duration;
 use std::{fs, thread};
 
@@ -19,6 +20,49 @@ const STEP: &str = r#"step() {
 #[cfg_attr(not(target_os = "linux"), ignore = "requires GNU tools")]
 fn every_ending_kills_steps_and_orphans_in_other_groups() {
     ["", "--foreground"].into_iter().for_each(check_every_ending);
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "requires /proc")]
+fn a_zombie_that_a_daemon_never_reaps_is_not_running() {
+    let server = Server::start(&[]);
+    // The child stays in the command's group, and exits once its parent has become a daemon.
+    let daemon = "sh -c 'echo $$ > daemon; exec sleep 60'";
+    for child in ["until [ -e daemon ]; do sleep 0.01; done; sleep 0.1", "timeout 0.3 sleep 60"] {
+        let script = format!("({{ {child}; }} & exec setsid {daemon}) >/dev/null 2>&1 &");
+        let service = Service::start(&server, "hold k", &script);
+        let daemon = service.line("daemon");
+        let output = service.running.finish();
+        assert!(state(&daemon).is_some());
+        send(&daemon, Signal::KILL);
+        output.expect(0);
+        ticketing(&server).run_with(["hold", "k", "--wait", "0", "--", "true"]).expect(0);
+    }
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "requires /proc")]
+fn a_process_whose_first_thread_has_exited_is_still_running() {
+    let (server, dir) = (Server::start(&[]), tempfile::tempdir().unwrap());
+    let (source, program) = (dir.path().join("threads.c"), dir.path().join("threads"));
+    let code = r#"#include <pthread.h>
+        #include <stdio.h>
+        #include <unistd.h>
+        static void *work(void *unused) { usleep(700000); fclose(fopen("finished", "w")); return unused; }
+        int main(void) { pthread_t thread; pthread_create(&thread, 0, work, 0); pthread_exit(0); }"#;
+    fs::write(&source, code).unwrap();
+    assert!(
+        Command::new("cc").arg(&source).args(["-pthread", "-o"]).arg(&program).status().unwrap().success()
+    );
+    let daemon = "sh -c 'echo $$ > daemon; exec sleep 60'";
+    let script = format!("({} & exec setsid {daemon}) >/dev/null 2>&1 &", program.display());
+    let service = Service::start(&server, "hold k", &script);
+    let daemon = service.line("daemon");
+    let output = service.running.finish();
+    let is_finished = service.dir.path().join("finished").exists();
+    send(&daemon, Signal::KILL);
+    output.expect(0);
+    assert!(is_finished);
 }
 
 fn check_every_ending(flags: &str) {

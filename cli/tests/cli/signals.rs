@@ -49,6 +49,23 @@ fn reload_signals_reach_only_the_service() {
     }
 }
 
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "requires /proc")]
+fn reload_signals_spare_the_jobs_of_a_command_that_has_exited() {
+    let server = Server::start(&[]);
+    let script =
+        "(trap 'echo > finished; exit' CONT; echo $$ > wrapper; while [ -e wrapper ]; do sleep 0.01; done) &";
+    let service = Service::start(&server, "hold k", script);
+    wait_gone(&service.line("wrapper"));
+    for signal in [Signal::HUP, Signal::USR1, Signal::USR2] {
+        service.running.signal(signal);
+    }
+    // SIGCONT is forwarded after the other signals.
+    service.running.signal(Signal::CONT);
+    service.line("finished");
+    service.running.finish().expect(0);
+}
+
 /// `ticketing` is stopped meanwhile, so the signal and the wrapper's `SIGCHLD` are pending together.
 #[test]
 fn reload_signals_skip_a_wrapper_that_is_not_reaped_yet() {

@@ -76,6 +76,8 @@ pub(crate) struct Descendants<'a> {
     followed: HashMap<Pid, Option<u64>>,
     /// The `su` of each session that a scan has found.
     launchers: HashMap<Pid, Pid>,
+    /// A process that was last seen running. While it still is, [`is_empty`](Self::is_empty) needs no scan.
+    survivor: Option<Process>,
 }
 
 impl<'a> Descendants<'a> {
@@ -84,6 +86,7 @@ impl<'a> Descendants<'a> {
         // The start time is read later, which spares a short command the cost.
         let groups = main.into_iter().map(|group| (group, Leader::Present { start_time: None })).collect();
         let session = Process::of(getpid()).and_then(|this| this.session);
+        let first = main.and_then(Process::of);
         let mut this = Self {
             table,
             ancestry,
@@ -93,8 +96,8 @@ impl<'a> Descendants<'a> {
             session,
             followed: HashMap::new(),
             launchers: HashMap::new(),
+            survivor: first,
         };
-        let first = main.and_then(Process::of);
         this.follow(first.filter(|it| it.group != it.pid || it.session != session).map(|it| it.pid));
         this
     }
@@ -145,18 +148,42 @@ impl<'a> Descendants<'a> {
         self.main = self.main.filter(|main| self.groups.contains_key(main));
     }
 
-    /// Whether every process has exited and was reaped.
+    /// Whether every process has exited, and the supervisor has reaped its own children.
     ///
     /// A fork cannot hide a process from the supervisor's scan: its topmost ancestor is a child of the
     /// supervisor, and so stays in the table until the supervisor reaps it.
     pub(crate) fn is_empty(&mut self) -> bool {
         self.prune();
         let is_childless = || self.ancestry.adopter.is_some() && !process_table::has_orphans(self.guard);
-        self.groups.is_empty() && (self.followed.is_empty() && is_childless() || self.scan().is_empty())
+        if self.groups.is_empty() && self.followed.is_empty() && is_childless() {
+            return true;
+        }
+        let is_running = |it: Process| {
+            self.groups.contains_key(&it.group) && it.is_current() && !process_table::has_exited(it.pid)
+        };
+        if self.survivor.is_some_and(is_running) {
+            return false;
+        }
+        let found = self.scan_with_zombies();
+        self.survivor = found.iter().copied().find(is_pending);
+        // A group without a visible member is not known to be empty.
+        let is_visible = |group: &Pid| found.iter().any(|it| it.group == *group);
+        // A zombie may have forked during the scan, before it exited. Only another scan can show that child.
+        let is_known =
+            |process: &Process| !is_pending(process) && found.iter().any(|it| it.pid == process.pid);
+        self.survivor.is_none()
+            && self.groups.keys().all(is_visible)
+            && (found.is_empty() || self.scan_with_zombies().iter().all(is_known))
     }
 
-    /// Lists the processes, including zombies, and records their groups.
+    /// Lists the processes that are running or that the supervisor has yet to reap, and records their groups.
     pub(crate) fn scan(&mut self) -> Vec<Process> {
+        let mut found = self.scan_with_zombies();
+        found.retain(is_pending);
+        found
+    }
+
+    fn scan_with_zombies(&mut self) -> Vec<Process> {
         self.prune();
         // Otherwise, only Linux has a starting point.
         if self.groups.is_empty() && self.followed.is_empty() && !cfg!(target_os = "linux") {
@@ -283,6 +310,11 @@ impl<'a> Descendants<'a> {
             }
         }
     }
+}
+
+/// Whether to wait for the process. Another parent, such as a daemon, may never reap its zombie.
+fn is_pending(process: &Process) -> bool {
+    !process.has_exited || process.parent == Some(getpid())
 }
 
 /// Removes and returns the roots and their descendants.

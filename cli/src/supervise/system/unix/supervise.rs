@@ -266,7 +266,7 @@ impl<'a> RunningCommand<'a> {
 
     fn is_empty(&mut self) -> bool {
         if !self.is_finished {
-            // Reap first: zombies count as processes.
+            // Reap first: this process's own zombies count as processes.
             self.main.reap();
             self.is_finished = self.descendants().is_empty();
         }
@@ -381,8 +381,8 @@ impl<'a> RunningCommand<'a> {
 
     /// Signals only the service, because a reload signal would kill the jobs that it runs.
     fn reload(&mut self, signal: Signal) {
-        if !self.main.signal(signal) {
-            // The service has outlived its wrapper.
+        // A service can outlive a wrapper that was told to stop. A command that exits by itself leaves only jobs.
+        if !self.main.signal(signal) && self.stop.is_some() && !self.exited_before_stop {
             let services = stop::orphans(&self.descendants().scan());
             services.iter().for_each(|service| service.signal(signal));
         }

@@ -18,7 +18,9 @@ use crate::supervise::system::unix::process_table::process::{Mark, Process, base
 /// Field numbers of `/proc/PID/stat`, as in proc(5).
 const PARENT: usize = 4;
 const TERMINAL: usize = 7;
+const THREADS: usize = 20;
 const START_TIME: usize = 22;
+const MEMORY_BYTES: usize = 23;
 const IGNORED_SIGNALS: usize = 33;
 
 /// Whether `/proc` is mounted, and uses the PIDs of this namespace.
@@ -53,12 +55,20 @@ impl ProcessTable {
 fn describe(process: Process) -> Process {
     let pid = process.pid;
     let mark = read_mark(pid);
-    if let Some([parent, terminal, ignored]) = read_stat(pid, [PARENT, TERMINAL, IGNORED_SIGNALS]) {
+    if let Some([parent, terminal, memory, ignored]) =
+        read_stat(pid, [PARENT, TERMINAL, MEMORY_BYTES, IGNORED_SIGNALS])
+    {
         let parent = parent.try_into().ok().and_then(Pid::from_raw);
-        return Process { parent, has_terminal: terminal != 0, mark, ignored, ..process };
+        let has_exited = memory == 0 && has_exited(pid);
+        return Process { parent, has_terminal: terminal != 0, mark, has_exited, ignored, ..process };
     }
     let options = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
     Process { parent: waitid(WaitId::Pid(pid), options).is_ok().then(getpid), mark, ..process }
+}
+
+/// Whether the process is a zombie without live threads. The state alone is that of its first thread.
+pub(crate) fn has_exited(pid: Pid) -> bool {
+    *IS_PROC_USABLE && state(pid) == Some('Z') && read_stat(pid, [THREADS]) == Some([1])
 }
 
 fn read_stat<const N: usize>(pid: Pid, numbers: [usize; N]) -> Option<[u64; N]> {

@@ -8,10 +8,10 @@ mod process;
 
 #[cfg(target_os = "linux")]
 pub(crate) use linux::{
-    ProcessTable, adopt_orphans, has_orphans, name, program, set_mark, start_time, state, users,
+    ProcessTable, adopt_orphans, has_exited, has_orphans, name, program, set_mark, start_time, state, users,
 };
 #[cfg(not(target_os = "linux"))]
 pub(crate) use portable::{
-    ProcessTable, adopt_orphans, has_orphans, name, program, set_mark, start_time, state, users,
+    ProcessTable, adopt_orphans, has_exited, has_orphans, name, program, set_mark, start_time, state, users,
 };
 pub(crate) use process::{Mark, Process, SHELLS, exists, own_group};

@@ -56,6 +56,10 @@ pub(crate) const fn start_time(_: Pid) -> Option<u64> {
     None
 }
 
+pub(crate) const fn has_exited(_: Pid) -> bool {
+    false
+}
+
 pub(crate) const fn set_mark(_: Mark) {}
 
 pub(crate) const fn adopt_orphans() -> bool {

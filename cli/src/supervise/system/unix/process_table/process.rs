@@ -19,6 +19,8 @@ pub(crate) struct Process {
     pub(crate) has_terminal: bool,
     pub(crate) parent: Option<Pid>,
     pub(crate) mark: Option<Mark>,
+    /// Whether it is known to be a zombie without live threads.
+    pub(crate) has_exited: bool,
     /// The mask of the signals that the process is known to ignore.
     pub(super) ignored: u64,
 }
@@ -32,7 +34,16 @@ impl Process {
         let session = Pid::from_raw(unistd::getsid(id).ok()?.as_raw());
         // Group 1, which is never signaled as a whole, stands in for a group of another namespace.
         let group = Pid::from_raw(unistd::getpgid(id).ok()?.as_raw()).unwrap_or(Pid::INIT);
-        Some(Self { pid, group, session, has_terminal: false, parent: None, mark: None, ignored: 0 })
+        Some(Self {
+            pid,
+            group,
+            session,
+            has_terminal: false,
+            parent: None,
+            mark: None,
+            has_exited: false,
+            ignored: 0,
+        })
     }
 
     /// Whether the PID is still in the same session and group, which a process that reused it is not.
