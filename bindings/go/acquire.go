@@ -11,6 +11,9 @@ import (
 // Acquire returns a lock with a fixed lease, and reports an acquire that gets no response as [ErrIndeterminate].
 // Prefer [Broker.Hold], or pass [AsHold] to lock and unlock separately.
 //
+// A fixed lease expires under work that outlasts it, so the call has no default. Without [Lease], [Keep] or AsHold,
+// it fails with [ErrInvalidInput].
+//
 // It waits in the key's FIFO queue. Release the lock with [Ticket.Release].
 // A key is 1 to 128 bytes of UTF-8 without a space, CR or LF; see [KeyFor]. Locks are not reentrant.
 //
@@ -25,8 +28,19 @@ func (b *Broker) Acquire(ctx context.Context, key string, options ...AcquireOpti
 }
 
 // TryAcquire is like [Broker.Acquire], but never queues. It fails with [ErrTimeout] if the lock is held.
+// A positive [Wait] is [ErrInvalidInput].
 func (b *Broker) TryAcquire(ctx context.Context, key string, options ...AcquireOption) (*Ticket, error) {
-	return b.Acquire(ctx, key, append(slices.Clip(options), Wait(0))...)
+	return b.Acquire(ctx, key, append(slices.Clip(options), tryOnce("TryAcquire", "Acquire"))...)
+}
+
+// tryOnce must be the last option of the call name, which never queues. The call other is the one that does.
+func tryOnce(name, other string) AcquireOption {
+	return func(a *acquisition) {
+		if wait, _ := a.options["wait"].(float64); wait > 0 {
+			a.err = invalid("invalid option Wait: %s never waits; remove the option, or use %s", name, other)
+		}
+		a.options["wait"] = 0.0
+	}
 }
 
 // AcquireAll is like [Broker.Acquire], for the keys that [Broker.HoldAll] accepts.
@@ -41,7 +55,8 @@ type acquisition struct {
 	options      native.Options
 	keep         time.Duration
 	isHold       bool
-	isSecondName bool // of Hold, such as Do
+	isSecondName bool  // of Hold, such as Do
+	err          error // of an invalid option
 }
 
 // newAcquisition applies the options, and stores them in request.
@@ -52,6 +67,13 @@ func (b *Broker) newAcquisition(parent context.Context, request *native.Request,
 			return nil, invalid("option %d is nil", i)
 		}
 		option(a)
+	}
+	if a.err != nil {
+		return nil, a.err
+	}
+	if !a.isHold && !request.Op.IsElection() && a.options["lease"] == nil && a.options["keep"] == nil {
+		return nil, invalid("the lock needs a lifetime: use Hold, or pass AsHold to renew it until Release, " +
+			"Keep to renew it for a limited time, or Lease to let it expire")
 	}
 	if a.isSecondName && a.options["lease"] != nil {
 		a.options["fixed_lease"] = true

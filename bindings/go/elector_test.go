@@ -37,7 +37,7 @@ func TestElectorCampaignsAgainHoweverLeadExits(t *testing.T) {
 	if terms != 4 || !logs.contains("error=EOF") || !logs.contains("panic=injected") {
 		t.Errorf("got %d terms, or a failure was not logged", terms)
 	}
-	expect(t, errorOf(broker.TryAcquire(t.Context(), "election")), nil)
+	expect(t, errorOf(broker.TryAcquire(t.Context(), "election", longLease)), nil)
 }
 
 func TestStopWithAContextOfTheTermDoesNotWait(t *testing.T) {
@@ -91,7 +91,7 @@ func TestStopThatTimesOutKeepsTheLeadership(t *testing.T) {
 	defer cancel()
 	expect(t, elector.Stop(expired), context.DeadlineExceeded, "has not stopped")
 	<-ticket.Context().Done()
-	expect(t, errorOf(broker.TryAcquire(t.Context(), "election")), ticketing.ErrTimeout)
+	expect(t, errorOf(broker.TryAcquire(t.Context(), "election", longLease)), ticketing.ErrTimeout)
 	if elector.Token() != ticket.Token() {
 		t.Error("a draining leader does not report its token")
 	}

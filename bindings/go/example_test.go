@@ -235,7 +235,7 @@ func ExampleBroker_Enqueue() {
 func ExampleBroker_Adopt() {
 	ctx, broker := connect()
 	defer broker.Close()
-	ticket, err := broker.Acquire(ctx, "order:7")
+	ticket, err := broker.Acquire(ctx, "order:7", ticketing.Lease(time.Minute))
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -264,7 +264,7 @@ func ExampleError_Verify() {
 	ctx, broker := connect()
 	defer broker.Close()
 
-	ticket, err := broker.Acquire(ctx, "payroll")
+	ticket, err := broker.Acquire(ctx, "payroll", ticketing.Lease(time.Minute))
 	if e, ok := errors.AsType[*ticketing.Error](err); ok && e.Kind == ticketing.ErrIndeterminate {
 		ticket, err = e.Verify(ctx, 10*time.Second) // the ticket, or a final ErrNotAcquired
 	}
@@ -286,12 +286,12 @@ func ExampleKeyFor() {
 
 func TestSkipsLockedInvoice(t *testing.T) {
 	broker := ticketingtest.Start(t).Connect(t)
-	held, err := broker.Acquire(t.Context(), "invoice:7")
+	held, err := broker.Acquire(t.Context(), "invoice:7", ticketing.AsHold())
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer held.Release()
-	if _, err := broker.TryAcquire(t.Context(), "invoice:7"); !errors.Is(err, ticketing.ErrTimeout) {
+	if _, err := broker.TryAcquire(t.Context(), "invoice:7", ticketing.AsHold()); !errors.Is(err, ticketing.ErrTimeout) {
 		t.Fatalf("got %v, want a timeout", err)
 	}
 }

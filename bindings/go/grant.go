@@ -87,13 +87,16 @@ func (b *Broker) Adopt(ctx context.Context, grant Grant, lease time.Duration) (*
 	return asTicket(b.adopt(ctx, []Grant{grant}, lease))
 }
 
-// AdoptAll is like [Broker.Adopt] for 1 to 256 grants. It adopts them in key order. If one fails, it releases
-// those that it has adopted.
+// AdoptAll is like [Broker.Adopt] for 1 to 256 grants. If the first key in bytewise order fails, nothing changes.
+// If another fails, all locks are released.
 func (b *Broker) AdoptAll(ctx context.Context, grants []Grant, lease time.Duration) (*Tickets, error) {
 	return asTickets(b.adopt(ctx, grants, lease))
 }
 
 func (b *Broker) adopt(ctx context.Context, grants []Grant, lease time.Duration) (*holding, error) {
+	if err := checkUnit("lease", lease); err != nil {
+		return nil, err
+	}
 	// A nil slice would be encoded as null.
 	data, err := json.Marshal(append([]Grant{}, grants...))
 	if err != nil {

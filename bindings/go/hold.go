@@ -61,10 +61,11 @@ func (b *Broker) Do(ctx context.Context, key string, work func(context.Context, 
 }
 
 // TryDo is a second name for [Broker.TryHold] that never queues, with the rule of [Broker.Do] for a [Lease].
+// A positive [Wait] is [ErrInvalidInput].
 func (b *Broker) TryDo(
 	ctx context.Context, key string, work func(context.Context, *Ticket) error, options ...AcquireOption,
 ) (ran bool, err error) {
-	return b.TryHold(ctx, key, work, append(slices.Clip(options), secondName, Wait(0))...)
+	return b.TryHold(ctx, key, work, append(slices.Clip(options), secondName, tryOnce("TryDo", "TryHold"))...)
 }
 
 // DoAll is a second name for [Broker.HoldAll], with the rule of [Broker.Do] for a [Lease].
@@ -80,8 +81,8 @@ func secondName(a *acquisition) { a.isSecondName = true }
 //
 // The context of the call governs only the wait. [Ticket.Context] reports a loss or a stop request.
 //
-// [Ticket.Release] ends the hold, from any goroutine. After a loss, its error matches [ErrNotHeld] and [ErrLost], and
-// the work may have committed. Any other failed release is only logged. A second Release fails with ErrNotHeld alone.
+// [Ticket.Exit] ends the hold, from any goroutine. After a loss, its error matches [ErrNotHeld] and [ErrLost], and
+// the work may have committed. Any other failed release is only logged. [Ticket.Release] returns that failure instead.
 //
 // A hold that is never released is like a function that hangs. Even if its ticket is unreachable, it is renewed until
 // [Keep] or the server's --max-hold has elapsed. [Broker.Close] waits for it until the drain timeout, and then lets its

@@ -147,7 +147,7 @@ func TestHoldThatDoesNotStartLeavesNoLock(t *testing.T) {
 	expect(t, broker.Hold(t.Context(), "key", nil), ticketing.ErrInvalidInput)
 	// The library has entered the block of a grant that overtakes a cancellation.
 	expect(t, broker.Hold(&cancelledLate{Context: context.Background()}, "key", never, longLease), context.Canceled)
-	expect(t, must(broker.Acquire(t.Context(), "key")).Release(), nil)
+	expect(t, must(broker.Acquire(t.Context(), "key", longLease)).Release(), nil)
 }
 
 // cancelledLate passes the check before a request, and then reports a cancellation without closing its channel.

@@ -97,6 +97,9 @@ func (h *holding) Renew(ctx context.Context, lease time.Duration) error {
 	if h == nil {
 		return errNilTicket()
 	}
+	if err := checkUnit("lease", lease); err != nil {
+		return err
+	}
 	defer runtime.KeepAlive(h)
 	_, err := h.broker.run(ctx, &native.Request{Op: native.OpRenew, Ticket: h.handle, Duration: lease})
 	return err
@@ -105,6 +108,9 @@ func (h *holding) Renew(ctx context.Context, lease time.Duration) error {
 func (h *holding) Keep(upTo time.Duration) error {
 	if h == nil {
 		return errNilTicket()
+	}
+	if err := checkUnit("upTo", upTo); err != nil {
+		return err
 	}
 	return h.monitor(&h.keepWait, &native.Request{Op: native.OpKeep, Duration: upTo})
 }

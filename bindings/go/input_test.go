@@ -51,23 +51,23 @@ func TestInvalidArguments(t *testing.T) {
 		err   error
 		words string
 	}{
-		{errorOf(broker.Acquire(nilContext, "key")), "ctx is nil"},
-		{errorOf(broker.Enqueue(nilContext, "key")), "ctx is nil"},
+		{errorOf(broker.Acquire(nilContext, "key", longLease)), "ctx is nil"},
+		{errorOf(broker.Enqueue(nilContext, "key", longLease)), "ctx is nil"},
 		{broker.Do(ctx, "key", nil), "work is nil"},
-		{errorOf(broker.Acquire(ctx, "key", longWait, nil)), "option 1 is nil"},
-		{errorOf(broker.Acquire(ctx, "")), "key"},
-		{errorOf(broker.Acquire(ctx, "\xed\xa0\x80")), "UTF-8"},
-		{errorOf(broker.Acquire(ctx, "two words")), "KeyFor"},
+		{errorOf(broker.Acquire(ctx, "key", longWait, nil, longLease)), "option 1 is nil"},
+		{errorOf(broker.Acquire(ctx, "", longLease)), "key"},
+		{errorOf(broker.Acquire(ctx, "\xed\xa0\x80", longLease)), "UTF-8"},
+		{errorOf(broker.Acquire(ctx, "two words", longLease)), "KeyFor"},
 		{broker.Campaign(ctx, "key", "value", lead, ticketing.AsHold()), "accepts only"},
 		{errorOf(broker.Elector("key", "value", lead, ticketing.AsHold())), "accepts only"},
-		{errorOf(broker.AcquireAll(ctx, nil)), "keys"},
-		{errorOf(broker.AcquireAll(ctx, []string{"key", "\xff"})), "keys[1]"},
-		{errorOf(broker.Acquire(ctx, "key", ticketing.Wait(-1))), "wait"},
+		{errorOf(broker.AcquireAll(ctx, nil, longLease)), "keys"},
+		{errorOf(broker.AcquireAll(ctx, []string{"key", "\xff"}, longLease)), "keys[1]"},
+		{errorOf(broker.Acquire(ctx, "key", ticketing.Wait(-1), longLease)), "wait"},
 		{errorOf(broker.Acquire(ctx, "key", ticketing.Lease(math.MaxInt64))), "lease"},
 		{errorOf(broker.Acquire(ctx, "key", ticketing.Keep(-1))), "Keep"},
 		{errorOf(broker.Acquire(ctx, "key", ticketing.Lease(time.Hour))), "use Keep"},
-		{errorOf(broker.Acquire(ctx, "key", ticketing.Limit(0))), "limit"},
-		{errorOf(broker.Acquire(ctx, "key", ticketing.Limit(1<<32+2))), "limit"},
+		{errorOf(broker.Acquire(ctx, "key", ticketing.Limit(0), longLease)), "limit"},
+		{errorOf(broker.Acquire(ctx, "key", ticketing.Limit(1<<32+2), longLease)), "limit"},
 		{broker.Campaign(ctx, "key", "\xff", lead), "UTF-8"},
 		{broker.Campaign(ctx, "key", "value", lead, ticketing.Wait(-1)), "wait"},
 		{broker.Campaign(ctx, "key", "value", lead, ticketing.Shared()), "accepts only"},
@@ -78,13 +78,27 @@ func TestInvalidArguments(t *testing.T) {
 		{errorOf(broker.Adopt(ctx, ticketing.Grant{}, time.Minute)), "key"},
 		{errorOf(broker.Adopt(ctx, ticketing.Grant{Key: "\xff", Token: 1}, time.Minute)), "UTF-8"},
 		{errorOf(broker.AdoptAll(ctx, nil, time.Minute)), "grant"},
-		{errorOf(broker.Acquire(ctx, ticketing.KeyFor(strings.Repeat("k", 17<<20)))), "too long"},
+		{errorOf(broker.Acquire(ctx, ticketing.KeyFor(strings.Repeat("k", 17<<20)), longLease)), "too long"},
 		{broker.WaitReady(ctx, -1), "timeout"},
 		{ticket.Renew(ctx, -1), "lease"},
 		{ticket.Keep(-1), "upTo"},
-		{errorOf(broker.Acquire(ctx, "key", ticketing.HoldAtLeast(-time.Hour))), "HoldAtLeast"},
-		{errorOf(broker.Acquire(ctx, "key", ticketing.MinRemaining(-1))), "MinRemaining"},
-		{errorOf(broker.Acquire(ctx, "key", ticketing.MinRemaining(time.Hour))), "MinRemaining"},
+		{errorOf(broker.Acquire(ctx, "key", ticketing.HoldAtLeast(-time.Hour), longLease)), "HoldAtLeast"},
+		{errorOf(broker.Acquire(ctx, "key", ticketing.MinRemaining(-1), longLease)), "MinRemaining"},
+		{errorOf(broker.Acquire(ctx, "key", ticketing.MinRemaining(time.Hour), longLease)), "MinRemaining"},
+		{errorOf(broker.Acquire(ctx, "key")), "AsHold"},
+		{errorOf(broker.TryAcquire(ctx, "key", ticketing.Shared())), "AsHold"},
+		{errorOf(broker.AcquireAll(ctx, []string{"key"}, longWait)), "AsHold"},
+		{errorOf(broker.Enqueue(ctx, "key", ticketing.HoldAtLeast(time.Minute))), "AsHold"},
+		{errorOf(broker.Acquire(ctx, "key", ticketing.Lease(30))), "30*time.Second"},
+		{broker.Hold(ctx, "key", lead, ticketing.Keep(3600)), "3600*time.Second"},
+		{broker.Hold(ctx, "key", lead, ticketing.HoldAtLeast(time.Millisecond-1)), "HoldAtLeast"},
+		{broker.Campaign(ctx, "key", "value", lead, ticketing.Lease(10)), "10*time.Second"},
+		{errorOf(broker.Elector("key", "value", lead, ticketing.Lease(10))), "10*time.Second"},
+		{errorOf(broker.Adopt(ctx, ticket.Grant(), 60)), "60*time.Second"},
+		{ticket.Renew(ctx, 30), "30*time.Second"},
+		{ticket.Keep(30), "30*time.Second"},
+		{errorOf(broker.TryAcquire(ctx, "key", longLease, ticketing.Wait(1))), "use Acquire"},
+		{errorOf(broker.TryDo(ctx, "key", lead, longWait)), "use TryHold"},
 		{errorOf(broker.Elector("key", "value", nil)), "lead is nil"},
 		{errorOf(broker.Elector("key", "value", lead, ticketing.Deadline(time.Hour))), "deadline"},
 	} {
@@ -93,12 +107,14 @@ func TestInvalidArguments(t *testing.T) {
 		}
 	}
 	expect(t, ticket.Release(), nil)
-	expect(t, must(broker.TryAcquire(ctx, "key")).Release(), nil)
+	expect(t, must(broker.TryAcquire(ctx, "key", longLease, ticketing.Wait(0))).Release(), nil)
+	// The time until a deadline can be this short.
+	expect(t, broker.Hold(ctx, "key", lead, ticketing.Wait(30), ticketing.HoldAtLeast(time.Millisecond)), nil)
 }
 
 func TestNilAndZeroValuesReturnErrors(t *testing.T) {
 	for _, broker := range []*ticketing.Broker{nil, {}} {
-		expect(t, errorOf(broker.Acquire(t.Context(), "key")), ticketing.ErrInvalidInput, "Connect")
+		expect(t, errorOf(broker.Acquire(t.Context(), "key", longLease)), ticketing.ErrInvalidInput, "Connect")
 		expect(t, broker.Close(), ticketing.ErrInvalidInput, "Connect")
 		if connections := broker.Connections(); connections != nil {
 			t.Errorf("got the connections %v", connections)
@@ -132,7 +148,7 @@ func TestInvalidGrantJSON(t *testing.T) {
 
 func TestUseAfterRelease(t *testing.T) {
 	t.Parallel()
-	ticket := must(ticketingtest.Start(t).Connect(t).Acquire(t.Context(), "key"))
+	ticket := must(ticketingtest.Start(t).Connect(t).Acquire(t.Context(), "key", longLease))
 	expect(t, ticket.Release(), nil)
 	for _, err := range []error{
 		ticket.Release(), ticket.Renew(t.Context(), time.Minute), ticket.Keep(time.Hour), errorOf(ticket.Detach()),
@@ -147,12 +163,12 @@ func TestUseAfterRelease(t *testing.T) {
 func TestUseAfterClose(t *testing.T) {
 	t.Parallel()
 	ctx, broker := t.Context(), ticketingtest.Start(t).Connect(t)
-	ticket := must(broker.Acquire(ctx, "key"))
+	ticket := must(broker.Acquire(ctx, "key", longLease))
 	broker.Close()
 	expectLoss(t, context.Cause(ticket.Context()), ticketing.LossClosed)
 	for _, err := range []error{
-		errorOf(broker.Enqueue(ctx, "key")),
-		errorOf(broker.AcquireAll(ctx, []string{"key"})),
+		errorOf(broker.Enqueue(ctx, "key", longLease)),
+		errorOf(broker.AcquireAll(ctx, []string{"key"}, longLease)),
 		errorOf(broker.Adopt(ctx, ticket.Grant(), time.Minute)),
 		ticket.Renew(ctx, time.Minute),
 		ticket.Keep(time.Hour),

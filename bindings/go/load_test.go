@@ -29,7 +29,7 @@ func countDescriptors() int { return len(must(os.ReadDir("/proc/self/fd"))) }
 // waitForQueue polls until a held key has at least this many waiters.
 func waitForQueue(broker *ticketing.Broker, key string, waiters int) {
 	ctx, cancel := context.WithCancel(context.Background())
-	probe := must(broker.Enqueue(ctx, key, longWait))
+	probe := must(broker.Enqueue(ctx, key, longWait, longLease))
 	defer probe.Wait()
 	defer cancel()
 	for deadline := time.Now().Add(2 * time.Minute); time.Now().Before(deadline); time.Sleep(5 * time.Millisecond) {
@@ -131,7 +131,7 @@ func TestTenThousandCancellationsLeakNothing(t *testing.T) {
 
 	// A leaked waiter would be ahead in the queue, and would then hold the lock for its long lease.
 	for i := range keys {
-		expect(t, must(broker.Acquire(t.Context(), key(i), ticketing.Wait(time.Minute))).Release(), nil)
+		expect(t, must(broker.Acquire(t.Context(), key(i), ticketing.Wait(time.Minute), longLease)).Release(), nil)
 	}
 	eventually(t, "only the two readers remain", func() bool { return runtime.NumGoroutine() <= goroutines+2 })
 	broker.Close()
@@ -156,7 +156,7 @@ func exitWithWaiters(address string) {
 	broker := must(ticketing.Connect(address))
 	must(broker.Acquire(ctx, "key", longLease, ticketing.Keep(time.Hour)))
 	for range waiters {
-		go func() { must(broker.Acquire(ctx, "key", longWait)) }()
+		go func() { must(broker.Acquire(ctx, "key", longWait, longLease)) }()
 	}
 	waitForQueue(broker, "key", waiters)
 	fmt.Println("exiting")
@@ -169,7 +169,7 @@ func TestKilledServerCausesNoHang(t *testing.T) {
 	ticket := must(broker.Acquire(t.Context(), "key", ticketing.Lease(5*time.Second), ticketing.Keep(time.Hour)))
 	var waiters []*ticketing.Waiter
 	for range 100 {
-		waiters = append(waiters, must(broker.Enqueue(t.Context(), "key", ticketing.Wait(3*time.Second))))
+		waiters = append(waiters, must(broker.Enqueue(t.Context(), "key", ticketing.Wait(3*time.Second), longLease)))
 	}
 	must(waiters[len(waiters)-1].Position(t.Context()))
 	server.Stop()
@@ -187,7 +187,7 @@ func TestKilledServerCausesNoHang(t *testing.T) {
 	for _, waiter := range waiters {
 		mustFail(func() error { return errorOf(waiter.Wait()) })
 	}
-	mustFail(func() error { return errorOf(broker.TryAcquire(t.Context(), "other")) })
+	mustFail(func() error { return errorOf(broker.TryAcquire(t.Context(), "other", longLease)) })
 	mustFail(func() error { return broker.Release("other", 1) })
 	<-ticket.Context().Done()
 	expectLoss(t, context.Cause(ticket.Context()), ticketing.LossRenewalUnconfirmed)

@@ -1,6 +1,7 @@
 package ticketing
 
 import (
+	"cmp"
 	"encoding/hex"
 	"strings"
 	"time"
@@ -121,6 +122,22 @@ func set(name string, value any) AcquireOption {
 	return func(a *acquisition) { a.options[name] = value }
 }
 
+// setLifetime is like set, for a duration that [checkUnit] must accept.
+func setLifetime(option, name string, d time.Duration) AcquireOption {
+	return func(a *acquisition) {
+		a.options[name], a.err = d.Seconds(), cmp.Or(a.err, checkUnit(option, d))
+	}
+}
+
+// checkUnit rejects a bare number, such as Lease(30), which Go reads as nanoseconds. A wait is exempt, because the time
+// until a deadline can be that short.
+func checkUnit(name string, d time.Duration) error {
+	if d > 0 && d < time.Millisecond {
+		return invalid("invalid %s %v: must be at least 1ms; for seconds, write %d*time.Second", name, d, int64(d))
+	}
+	return nil
+}
+
 // Wait sets the maximum time in the queue: 0 (try once) to 24 h, rounded up to whole seconds. The default is 30 s,
 // or 60 s for a hold. The deadline of the context can shorten the wait, but does not extend it.
 func Wait(d time.Duration) AcquireOption {
@@ -143,9 +160,10 @@ func Resolve() AcquireOption {
 	return set("resolve", true)
 }
 
-// Lease sets the lease TTL: up to 250 s, rounded up to whole seconds. The default is 60 s, or 30 s for a hold.
+// Lease sets the lease TTL: 1 ms to 250 s, rounded up to whole seconds. The default is 30 s for a hold, and 60 s for an
+// acquire with [Keep].
 func Lease(d time.Duration) AcquireOption {
-	return set("lease", d.Seconds())
+	return setLifetime("Lease", "lease", d)
 }
 
 // Shared acquires a read lock, which excludes only exclusive holders. A reader queues behind a waiting writer.
@@ -169,13 +187,16 @@ func MinRemaining(d time.Duration) AcquireOption {
 }
 
 // HoldAtLeast keeps the lock held until d after the grant, up to the server's --max-hold. The server defers an earlier
-// release, even if the process exits. A shorter lease is raised to d, up to 250 s.
+// release, even if the process exits. A shorter lease is raised to d, up to 250 s. d is 0, or at least 1 ms.
 func HoldAtLeast(d time.Duration) AcquireOption {
-	return set("hold_at_least", d.Seconds())
+	return setLifetime("HoldAtLeast", "hold_at_least", d)
 }
 
 // Keep auto-renews the lease for up to upTo; see [Ticket.Keep]. If that fails, the lock is released and the acquire
-// returns the error. The default, 0, disables auto-renewal. For a hold, the default is no limit.
+// returns the error. upTo is at least 1 ms, or 0 to disable auto-renewal. For a hold, the default is no limit.
 func Keep(upTo time.Duration) AcquireOption {
-	return func(a *acquisition) { a.keep, a.options["keep"] = upTo, upTo.Seconds() }
+	return func(a *acquisition) {
+		a.keep = upTo
+		setLifetime("Keep", "keep", upTo)(a)
+	}
 }

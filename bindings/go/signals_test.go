@@ -109,7 +109,7 @@ func TestFailureAndEndOfTermSignalAGoroutineInItsOwnBlock(t *testing.T) {
 		}
 		ticket := <-tickets
 		eventually(t, name+" signals the goroutine", func() bool { return ticket.Context().Err() != nil })
-		expect(t, errorOf(broker.TryAcquire(t.Context(), name)), ticketing.ErrTimeout)
+		expect(t, errorOf(broker.TryAcquire(t.Context(), name, longLease)), ticketing.ErrTimeout)
 	}
 }
 
@@ -122,7 +122,7 @@ func TestLossStaysTheCauseAfterACancellation(t *testing.T) {
 		expect(t, broker.Release("key", ticket.Token()), nil)
 		expect(t, ticket.Renew(t.Context(), time.Minute), ticketing.ErrNotHeld)
 		// Results arrive in order, so the loss is delivered within this round trip.
-		expect(t, must(broker.Acquire(t.Context(), "other")).Release(), nil)
+		expect(t, must(broker.Acquire(t.Context(), "other", longLease)).Release(), nil)
 		cancel()
 		expect(t, context.Cause(ctx), ticketing.ErrLost)
 		return nil

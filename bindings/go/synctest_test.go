@@ -42,7 +42,7 @@ func TestBubblesCanShareAClientFromOutside(t *testing.T) {
 				}
 				expect(t, elector.Stop(t.Context()), nil)
 			})
-			expect(t, must(broker.Acquire(t.Context(), name)).Release(), nil)
+			expect(t, must(broker.Acquire(t.Context(), name, longLease)).Release(), nil)
 		})
 	}
 }

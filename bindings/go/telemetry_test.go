@@ -35,11 +35,11 @@ func TestEveryAcquireEventHasTheCallersContext(t *testing.T) {
 	expectEvent("exclusive", "acquired", "a")
 	defer must(broker.Adopt(ctx, grant, 250*time.Second)).Release()
 	expectEvent("adopted", "acquired", "a")
-	defer must(broker.AcquireAll(ctx, []string{"c", "b"})).Release()
+	defer must(broker.AcquireAll(ctx, []string{"c", "b"}, longLease)).Release()
 	expectEvent("multi", "acquired", "b", "c")
 
 	waiting, cancel := context.WithCancel(ctx)
-	waiter := must(broker.Enqueue(waiting, "a", ticketing.Shared(), longWait))
+	waiter := must(broker.Enqueue(waiting, "a", ticketing.Shared(), longWait, longLease))
 	eventually(t, "the acquire is queued", func() bool { return must(waiter.Position(ctx)).Place == 1 })
 	cancel()
 	expectEvent("shared", "cancelled", "a")

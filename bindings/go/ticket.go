@@ -113,8 +113,9 @@ func (t *Ticket) Keep(upTo time.Duration) error { return t.held().Keep(upTo) }
 //
 // [ErrNotHeld] means that the lock was already released, or that the lease had expired and another client may have
 // held the lock since. After [ErrReleaseUnconfirmed], the lock is at worst held until its lease expires.
+// Never repeat work because of that error; [Ticket.Exit] only logs it.
 //
-// The first release of a hold fails only after a loss, with an error that matches [ErrLost]; see [AsHold].
+// After the loss of a hold, the error matches [ErrLost]; see [AsHold].
 func (t *Ticket) Release() error { return t.held().Release() }
 
 // Enter starts a block, without changing how the lease is renewed. The client never releases the lock of a running

@@ -27,7 +27,7 @@ func TestErrorsMatchOnlyTheirKind(t *testing.T) {
 	t.Parallel()
 	broker := ticketingtest.Start(t).Connect(t)
 	defer must(broker.Acquire(t.Context(), "key", longLease)).Release()
-	err := errorOf(broker.TryAcquire(t.Context(), "key", longWait))
+	err := errorOf(broker.TryAcquire(t.Context(), "key", longLease))
 	expect(t, err, ticketing.ErrTimeout)
 	for _, other := range []error{ticketing.ErrBusy, ticketing.ErrLost, context.DeadlineExceeded} {
 		if errors.Is(err, other) {
@@ -46,13 +46,13 @@ func TestContextOfAcquireGovernsOnlyTheWait(t *testing.T) {
 	broker := ticketingtest.Start(t).Connect(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	ticket := must(broker.Acquire(ctx, "key", longLease))
-	waiter := must(broker.Enqueue(ctx, "key", longWait))
+	waiter := must(broker.Enqueue(ctx, "key", longWait, longLease))
 	cancel()
 	expect(t, errorOf(waiter.Wait()), context.Canceled)
 	if position := must(waiter.Position(t.Context())); position != (ticketing.Position{}) {
 		t.Errorf("a completed acquire has the position %v", position)
 	}
-	expect(t, errorOf(broker.Acquire(ctx, "free")), context.Canceled)
+	expect(t, errorOf(broker.Acquire(ctx, "free", longLease)), context.Canceled)
 	expect(t, ticket.Context().Err(), nil)
 
 	expect(t, ticket.Release(), nil)
@@ -88,7 +88,7 @@ func TestDoReleasesHoweverWorkExits(t *testing.T) {
 		if got := <-outcome; got != io.EOF && name != "Goexit" {
 			t.Errorf("%s: got %v, want the value from work", name, got)
 		}
-		expect(t, must(broker.TryAcquire(t.Context(), name)).Release(), nil)
+		expect(t, must(broker.TryAcquire(t.Context(), name, longLease)).Release(), nil)
 	}
 }
 
@@ -97,11 +97,11 @@ func TestOnlyTheLastExitEndsTheTicket(t *testing.T) {
 	broker := ticketingtest.Start(t).Connect(t)
 	ticket := must(broker.Acquire(t.Context(), "key", longLease))
 	expect(t, errors.Join(ticket.Enter(), ticket.Enter(), ticket.Exit(), ticket.Context().Err()), nil)
-	expect(t, errorOf(broker.TryAcquire(t.Context(), "key")), ticketing.ErrTimeout)
+	expect(t, errorOf(broker.TryAcquire(t.Context(), "key", longLease)), ticketing.ErrTimeout)
 	expect(t, ticket.Exit(), nil)
 	expect(t, ticket.Context().Err(), context.Canceled)
 	expect(t, ticket.Enter(), ticketing.ErrNotHeld)
-	expect(t, must(broker.TryAcquire(t.Context(), "key")).Release(), nil)
+	expect(t, must(broker.TryAcquire(t.Context(), "key", longLease)).Release(), nil)
 }
 
 func TestExitCannotEndTheBlockOfDo(t *testing.T) {
@@ -110,10 +110,10 @@ func TestExitCannotEndTheBlockOfDo(t *testing.T) {
 	expect(t, broker.Do(t.Context(), "key", func(ctx context.Context, ticket *ticketing.Ticket) error {
 		expect(t, errors.Join(ticket.Enter(), ticket.Exit()), nil)
 		expect(t, ticket.Exit(), ticketing.ErrInvalidInput)
-		expect(t, errorOf(broker.TryAcquire(t.Context(), "key")), ticketing.ErrTimeout)
+		expect(t, errorOf(broker.TryAcquire(t.Context(), "key", longLease)), ticketing.ErrTimeout)
 		return ctx.Err()
 	}, longLease), nil)
-	expect(t, must(broker.TryAcquire(t.Context(), "key")).Release(), nil)
+	expect(t, must(broker.TryAcquire(t.Context(), "key", longLease)).Release(), nil)
 }
 
 func TestCancellingDoNotifiesWorkAndKeepsTheLock(t *testing.T) {
@@ -123,10 +123,10 @@ func TestCancellingDoNotifiesWorkAndKeepsTheLock(t *testing.T) {
 	defer cancel(nil)
 	expect(t, broker.Do(ctx, "key", func(ctx context.Context, _ *ticketing.Ticket) error {
 		cancel(io.EOF)
-		expect(t, errorOf(broker.TryAcquire(t.Context(), "key")), ticketing.ErrTimeout)
+		expect(t, errorOf(broker.TryAcquire(t.Context(), "key", longLease)), ticketing.ErrTimeout)
 		return context.Cause(ctx)
 	}, longLease), io.EOF)
-	expect(t, must(broker.TryAcquire(t.Context(), "key")).Release(), nil)
+	expect(t, must(broker.TryAcquire(t.Context(), "key", longLease)).Release(), nil)
 }
 
 func TestDoAddsTheLossToTheErrorOfWork(t *testing.T) {
@@ -225,7 +225,7 @@ func TestUnclaimedGrantIsNotRenewed(t *testing.T) {
 	broker := ticketingtest.Start(t).Connect(t)
 	waiter := must(broker.Enqueue(t.Context(), "key", ticketing.Lease(2*time.Second), ticketing.Keep(time.Hour)))
 	<-waiter.Done()
-	expect(t, errorOf(broker.Acquire(t.Context(), "key")), nil)
+	expect(t, errorOf(broker.Acquire(t.Context(), "key", longLease)), nil)
 	expect(t, errorOf(waiter.Wait()), ticketing.ErrInsufficientLease)
 }
 
@@ -235,7 +235,7 @@ func TestTryDoSkipsOnlyItsOwnLock(t *testing.T) {
 	expect(t, broker.WaitReady(t.Context(), time.Minute), nil)
 	never := func(context.Context, *ticketing.Ticket) error { panic("the work must not run") }
 	ran, err := broker.TryDo(t.Context(), "job", func(ctx context.Context, _ *ticketing.Ticket) error {
-		if ran, err := broker.TryDo(ctx, "job", never, longWait); ran || err != nil {
+		if ran, err := broker.TryDo(ctx, "job", never); ran || err != nil {
 			t.Errorf("a held lock returned %v, %v", ran, err)
 		}
 		return broker.Do(ctx, "job", never, ticketing.Wait(0))

@@ -39,7 +39,7 @@ func (l *Locker) withClaim(ctx context.Context, job string, lock func() (*ticket
 	}
 	// If a release fails here or below, the claim has already ended, or expires with its lease.
 	if previous, ok := l.claims.LoadAndDelete(job); ok {
-		_ = previous.(*ticketing.Ticket).Release()
+		_ = previous.(*ticketing.Ticket).Exit()
 	}
 	options := append(slices.Clip(l.options), ticketing.HoldAtLeast(0))
 	claim, err := l.broker.TryAcquire(ctx, ticketing.KeyFor(l.prefix+job+":claim"), options...)
@@ -48,7 +48,7 @@ func (l *Locker) withClaim(ctx context.Context, job string, lock func() (*ticket
 	}
 	ticket, err := lock()
 	if err != nil {
-		_ = claim.Release()
+		_ = claim.Exit()
 		return nil, err
 	}
 	l.claims.Store(job, claim)
@@ -60,7 +60,7 @@ func (l *Locker) withClaim(ctx context.Context, job string, lock func() (*ticket
 		case <-claim.Context().Done():
 		case <-ctx.Done():
 		}
-		_ = claim.Release()
+		_ = claim.Exit()
 		l.claims.CompareAndDelete(job, claim)
 	}()
 	return ticket, nil

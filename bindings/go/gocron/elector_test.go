@@ -174,11 +174,11 @@ func TestLeadershipLastsUntilTheJobsHaveReturned(t *testing.T) {
 	expect(t, runOnLeader(t, ctx, broker, func(ticket *ticketing.Ticket) {
 		stop()
 		<-ticket.Context().Done()
-		_, err := broker.Acquire(t.Context(), "billing", ticketing.Wait(time.Second))
+		_, err := broker.Acquire(t.Context(), "billing", ticketing.Wait(time.Second), ticketing.Lease(time.Minute))
 		rival <- err
 	}), context.Canceled)
 	expect(t, receive(t, rival), ticketing.ErrTimeout)
-	_, err := broker.TryAcquire(t.Context(), "billing")
+	_, err := broker.TryAcquire(t.Context(), "billing", ticketing.Lease(time.Minute))
 	must(t, err)
 }
 

@@ -46,7 +46,9 @@ func NewLocker(broker *ticketing.Broker, prefix string, minHold time.Duration, o
 		ticketing.HoldAtLeast(minHold),
 		ticketing.AsHold(),
 	}
-	return &Locker{broker: broker, prefix: prefix, minHold: minHold, options: append(defaults, options...)}
+	// The options may be shared with calls that wait.
+	options = append(append(defaults, options...), ticketing.Wait(0))
+	return &Locker{broker: broker, prefix: prefix, minHold: minHold, options: options}
 }
 
 // Lock tries once to acquire the lock of a job. It fails with [ticketing.ErrTimeout] if the job is running, here or on

@@ -91,7 +91,8 @@ func TestJobRunsOnOneHostUntilShutdown(t *testing.T) {
 	server := ticketingtest.Start(t)
 	// The lease outlasts the test, so only a release can free the lock.
 	first := startHost(t, server, 0, waitForShutdown, ticketing.Lease(250*time.Second))
-	second := startHost(t, server, 0, returnAtOnce)
+	// The locker tries once, whatever its options.
+	second := startHost(t, server, 0, returnAtOnce, ticketing.Wait(time.Hour))
 	must(t, first.run())
 	expect(t, second.run(), ticketing.ErrTimeout)
 	if second.locker.Ticket(jobName) != nil {
@@ -115,7 +116,7 @@ func TestLockIsReleasedAfterMinimumHold(t *testing.T) {
 	h := startHost(t, ticketingtest.Start(t), time.Second, returnAtOnce, ticketing.Lease(250*time.Second))
 	start := time.Now()
 	must(t, h.run())
-	_, err := h.broker.Acquire(t.Context(), key, ticketing.Wait(timeout))
+	_, err := h.broker.Acquire(t.Context(), key, ticketing.Wait(timeout), ticketing.Lease(time.Minute))
 	must(t, err)
 	if held := time.Since(start); held < time.Second {
 		t.Fatalf("released after %v", held)
@@ -126,7 +127,7 @@ func TestLongJobKeepsItsLock(t *testing.T) {
 	t.Parallel()
 	h := startHost(t, ticketingtest.Start(t), 0, waitForShutdown, ticketing.Lease(5*time.Second))
 	must(t, h.run())
-	_, err := h.broker.Acquire(t.Context(), key, ticketing.Wait(6*time.Second))
+	_, err := h.broker.Acquire(t.Context(), key, ticketing.Wait(6*time.Second), ticketing.Lease(time.Minute))
 	expect(t, err, ticketing.ErrTimeout)
 }
 
@@ -181,7 +182,7 @@ func TestFailureIsLoggedButContentionIsNot(t *testing.T) {
 	defer ticketing.SetLogger(nil)
 	server := ticketingtest.Start(t)
 	invalid, late := startHost(t, server, -time.Minute, returnAtOnce), startHost(t, server, 0, returnAtOnce)
-	_, err := late.broker.Acquire(t.Context(), key)
+	_, err := late.broker.Acquire(t.Context(), key, ticketing.Lease(time.Minute))
 	must(t, err)
 	expect(t, invalid.run(), ticketing.ErrInvalidInput)
 	expect(t, late.run(), ticketing.ErrTimeout)
@@ -208,11 +209,11 @@ func TestStoppingAJobSignalsItsTicketAndKeepsTheLock(t *testing.T) {
 		stopped := make(chan error, 1)
 		go func() { stopped <- stop(h) }()
 		receive(t, h.locker.Ticket(jobName).Context().Done())
-		_, err := h.broker.TryAcquire(t.Context(), key)
+		_, err := h.broker.TryAcquire(t.Context(), key, ticketing.Lease(time.Minute))
 		expect(t, err, ticketing.ErrTimeout)
 		finish()
 		must(t, receive(t, stopped))
-		_, err = h.broker.Acquire(t.Context(), key, ticketing.Wait(timeout))
+		_, err = h.broker.Acquire(t.Context(), key, ticketing.Wait(timeout), ticketing.Lease(time.Minute))
 		must(t, err)
 	}
 }

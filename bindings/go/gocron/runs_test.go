@@ -115,7 +115,7 @@ func TestRunThatQueuesBehindASlowJobRunsOnce(t *testing.T) {
 			must(t, punctual.RunNow())
 			count.expect(t, 1, 0)
 			// The lock of the job must not be what prevents a second run.
-			ticket, err := server.Connect(t).Acquire(t.Context(), key, ticketing.Wait(timeout))
+			ticket, err := server.Connect(t).Acquire(t.Context(), key, ticketing.Wait(timeout), ticketing.Lease(time.Minute))
 			must(t, err)
 			must(t, ticket.Release())
 		}
@@ -140,7 +140,7 @@ func TestClaimEndsBeforeTheNextRunOrWithTheScheduler(t *testing.T) {
 		if stops {
 			must(t, scheduler.StopJobs())
 		}
-		_, err := broker.Acquire(t.Context(), ticketing.KeyFor("app:"+jobName+":claim"), ticketing.Wait(timeout))
+		_, err := broker.Acquire(t.Context(), ticketing.KeyFor("app:"+jobName+":claim"), ticketing.Wait(timeout), ticketing.Lease(time.Minute))
 		must(t, err)
 	}
 }

@@ -118,7 +118,7 @@ func TestLongMigrationKeepsItsLock(t *testing.T) {
 	broker := ticketingtest.Start(t).Connect(t)
 	locker := ticketinggoose.NewLocker(broker, name, ticketing.Lease(5*time.Second))
 	provider := providerOf(t, locker, func(ctx context.Context, _ *sql.Tx) error {
-		_, err := broker.Acquire(ctx, ticketing.KeyFor(name), ticketing.Wait(6*time.Second))
+		_, err := broker.Acquire(ctx, ticketing.KeyFor(name), ticketing.Wait(6*time.Second), ticketing.Lease(time.Minute))
 		expect(t, err, ticketing.ErrTimeout)
 		return nil
 	})

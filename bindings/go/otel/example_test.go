@@ -23,7 +23,7 @@ func TestDocumentedExample(t *testing.T) {
 	broker, sdk := ticketingtest.Start(t).Connect(t), newSDK()
 	otel.SetTracerProvider(sdk.tracers)
 	otel.SetMeterProvider(sdk.meters)
-	if err := instrumented(broker, func() error { return must(broker.Acquire(t.Context(), "key")).Release() }); err != nil {
+	if err := instrumented(broker, func() error { return must(broker.Acquire(t.Context(), "key", ticketing.Lease(time.Minute))).Release() }); err != nil {
 		t.Fatal(err)
 	}
 	sdk.expectMetrics(t,

@@ -91,8 +91,8 @@ func TestSpansAndMetrics(t *testing.T) {
 
 	start := time.Now()
 	ctx, parent := sdk.tracers.Tracer("test").Start(t.Context(), "request")
-	ticket := must(broker.Acquire(ctx, "seat:12"))
-	_, err := broker.Acquire(ctx, "seat:12", ticketing.Wait(time.Second))
+	ticket := must(broker.Acquire(ctx, "seat:12", ticketing.Lease(time.Minute)))
+	_, err := broker.Acquire(ctx, "seat:12", ticketing.Wait(time.Second), ticketing.Lease(time.Minute))
 	expect(err, ticketing.ErrTimeout)
 	expect(broker.Release("seat:12", ticket.Token()), nil)
 	expect(ticket.Release(), ticketing.ErrNotHeld)
@@ -104,7 +104,7 @@ func TestSpansAndMetrics(t *testing.T) {
 		}
 		time.Sleep(5 * time.Millisecond)
 	}
-	_, err = broker.TryAcquire(ctx, "seat:12")
+	_, err = broker.TryAcquire(ctx, "seat:12", ticketing.Lease(time.Minute))
 	expect(err, ticketing.ErrNotConnected)
 
 	sdk.expectMetrics(t,

@@ -15,9 +15,11 @@ public final class AcquireOptions {
     private static final Duration DEFAULT_LOCK_LEASE = Duration.ofSeconds(60);
 
     static {
-        HoldPreset.register((preset, options) -> preset == HoldPreset.WITH_LOCK
-                ? ((AcquireOptions) options).forWithLock()
-                : forHold(preset == HoldPreset.TRY_HOLD, (AcquireOptions) options));
+        HoldPreset.register((preset, options) -> switch (preset) {
+            case HOLD, TRY_HOLD -> forHold(preset == HoldPreset.TRY_HOLD, (AcquireOptions) options);
+            case WITH_LOCK -> ((AcquireOptions) options).forWithLock();
+            case TRY_WITH_LOCK -> ((AcquireOptions) options).forTryWithLock();
+        });
     }
 
     final OptionValues values;
@@ -134,6 +136,19 @@ public final class AcquireOptions {
     /** Returns the options of a hold in which a lease without {@link #withKeep} is a time limit. */
     AcquireOptions forWithLock() {
         return with("lock", true);
+    }
+
+    AcquireOptions forTryWithLock() {
+        return forAttempt("tryWithLock", "tryHold").forWithLock();
+    }
+
+    /** Returns the options of the call {@code name}, which never queues, unlike the call {@code other}. */
+    AcquireOptions forAttempt(String name, String other) {
+        if (values.byName().get("wait") instanceof Duration wait && wait.isPositive()) {
+            String message = "invalid wait: " + name + " never waits; remove the option, or use " + other;
+            throw new TicketException(TicketException.Kind.INVALID_INPUT, message, null);
+        }
+        return withWait(Duration.ZERO);
     }
 
     /** Returns the options of a {@code hold}. Those that the caller has not set stay unset, for the core's preset. */

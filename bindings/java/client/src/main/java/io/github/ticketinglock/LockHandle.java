@@ -224,11 +224,12 @@ public abstract sealed class LockHandle implements AutoCloseable permits Ticket,
     /**
      * Releases the locks, even after a loss. Errors for further locks of a set are suppressed exceptions.
      *
-     * <p>In a {@linkplain TicketBroker#hold hold}, this ends the locks as the end of the block would, and the rest of
+     * <p>In a {@linkplain TicketBroker#hold hold}, this reports a loss as the end of the block would, and the rest of
      * the block runs without them. In any block, a loss up to this call also fails the end of the block.
      *
      * @throws TicketException {@code NOT_HELD} if a lease had expired or the handle was already released, or
-     *     {@code RELEASE_UNCONFIRMED} after 5 s without a response
+     *     {@code RELEASE_UNCONFIRMED} after 5 s without a response. Never repeat work because of that error, which
+     *     {@link #close} only logs.
      */
     public void release() {
         releaseCall().join();

@@ -84,12 +84,15 @@ public final class Locks {
 
     /**
      * A second name for {@link TicketBroker#tryHold}, under which a lease is a {@linkplain Locks time limit}. It never
-     * queues, and ignores the options' wait and interrupts.
+     * queues, and ignores interrupts.
+     *
+     * @throws TicketException {@code INVALID_INPUT} if the options have a positive wait, or an error of {@code tryHold}
      */
     public static <T extends @Nullable Object, E extends Exception> Attempt<T> tryWithLock(
             TicketBroker broker, String key, AcquireOptions options, Block<T, E> block) throws E {
         try (TrackedBlock tracked = requireNonNull(broker, "broker").beginHold(block)) {
-            return attempt(broker.tryAcquire(key, preset(options)).map(tracked::start), block);
+            AcquireOptions once = requireNonNull(options, "options").forTryWithLock();
+            return attempt(broker.tryAcquire(key, once).map(tracked::start), block);
         }
     }
 

@@ -227,15 +227,21 @@ public final class TicketBroker implements AutoCloseable {
 
     /**
      * Does not renew by default; prefer {@link #tryHold}. Acquires a lock without
-     * queueing, or returns empty if it would have to wait. Ignores the options' wait.
+     * queueing, or returns empty if it would have to wait.
+     *
+     * @throws TicketException {@code INVALID_INPUT} if the options have a positive wait, or another acquire error
      */
     public Optional<Ticket> tryAcquire(String key, AcquireOptions options) {
-        return attemptCall(key, options).join();
+        return tryAcquireCall(key, options).join();
     }
 
     /** The asynchronous form of {@link #tryAcquire}. */
     public CompletableFuture<Optional<Ticket>> tryAcquireAsync(String key, AcquireOptions options) {
-        return attemptCall(key, options).submitGrant(new GrantFuture<>());
+        try {
+            return tryAcquireCall(key, options).submitGrant(new GrantFuture<>());
+        } catch (TicketException invalid) {
+            return CompletableFuture.failedFuture(invalid);
+        }
     }
 
     /**
@@ -294,7 +300,8 @@ public final class TicketBroker implements AutoCloseable {
     /**
      * Takes over a {@linkplain Ticket#detach detached} lock, and renews it for {@code lease} (1 to 250 s).
      *
-     * <p>The ticket has a new fencing token, so a grant has only one adopter.
+     * <p>The ticket has a new fencing token, so a grant has only one adopter. If the response is lost, the call repeats
+     * its request until the lease would have ended.
      *
      * @throws TicketException {@code NOT_HELD} if its lease has expired or it was already adopted, or
      *     {@code UNSUPPORTED} by the server
@@ -308,7 +315,10 @@ public final class TicketBroker implements AutoCloseable {
         return adoptCall(grant, lease).submit();
     }
 
-    /** Like {@link #adopt}, for the grants of {@link Tickets#detach}. If one fails, those adopted are released. */
+    /**
+     * Like {@link #adopt}, for the grants of {@link Tickets#detach}. If the first key in bytewise order fails, nothing
+     * changes. If another fails, all locks are released.
+     */
     public Tickets adoptAll(Collection<Grant> grants, Duration lease) {
         return adoptAllCall(grants, lease).join();
     }
@@ -486,7 +496,11 @@ public final class TicketBroker implements AutoCloseable {
         return call.submitUnclaimed();
     }
 
-    /** An acquire whose result is empty if the wait elapses. */
+    private Call<Optional<Ticket>> tryAcquireCall(String key, AcquireOptions options) {
+        return optionalCall("acquire", key, requireNonNull(options, "options").forAttempt("tryAcquire", "acquire"));
+    }
+
+    /** A single attempt, whatever the options' wait. Its result is empty if the lock is held. */
     Call<Optional<Ticket>> attemptCall(String key, AcquireOptions options) {
         return optionalCall("acquire", key, requireNonNull(options, "options").withWait(Duration.ZERO));
     }

@@ -1,5 +1,6 @@
 package io.github.ticketinglock;
 
+import static io.github.ticketinglock.Support.ATTEMPT;
 import static io.github.ticketinglock.Support.LONG;
 import static io.github.ticketinglock.Support.TIMEOUT;
 import static io.github.ticketinglock.Support.assertFails;
@@ -66,7 +67,7 @@ class FencedLockTest {
         assertTrue(lock.readLock().isHeldByCurrentThread());
         assertFalse(lock.writeLock().isHeldByCurrentThread());
         assertFalse(new Background<Boolean>(lock.writeLock()::tryLock).get());
-        broker.tryAcquire("k", LONG.withShared(true)).orElseThrow().release();
+        broker.tryAcquire("k", ATTEMPT.withShared(true)).orElseThrow().release();
         assertThrows(IllegalMonitorStateException.class, lock.writeLock()::lock);
         lock.readLock().unlock();
         assertFails(Kind.INVALID_INPUT, () -> broker.getReadWriteLock("k", LONG.withLimit(2)));

@@ -79,7 +79,7 @@ class GrantFutureTest {
                 timeOutGet(broker.acquireAsync("get", KEPT)),
                 broker.acquireAsync("limit", KEPT).orTimeout(1, TimeUnit.HOURS),
                 broker.acquireAsync("fallback", KEPT).completeOnTimeout(null, 1, TimeUnit.HOURS),
-                broker.tryAcquireAsync("unread", KEPT));
+                broker.tryAcquireAsync("unread", KEPT.withWait(Duration.ZERO)));
         timeOutStage(CompletableFuture.completedFuture("foreign").thenCompose(key -> broker.acquireAsync(key, KEPT)));
         broker.acquireAsync("rejected", KEPT).thenAcceptAsync(ticket -> {}, task -> {
             throw new RejectedExecutionException();

@@ -1,5 +1,6 @@
 package io.github.ticketinglock;
 
+import static io.github.ticketinglock.Support.ATTEMPT;
 import static io.github.ticketinglock.Support.LONG;
 import static io.github.ticketinglock.Support.assertFails;
 import static io.github.ticketinglock.Support.failure;
@@ -52,15 +53,26 @@ class LocksTest {
 
     @Test
     void onlyItsOwnContentionSkipsABlock(TicketBroker broker) throws Exception {
-        assertNull(Locks.tryWithLock(broker, "k", LONG, ticket -> null).value());
+        assertNull(Locks.tryWithLock(broker, "k", ATTEMPT, ticket -> null).value());
         try (Ticket held = broker.acquire("held", LONG)) {
-            Locks.Attempt<Long> attempt = Locks.tryWithLock(broker, held.key(), LONG, Ticket::token);
+            Locks.Attempt<Long> attempt = Locks.tryWithLock(broker, held.key(), ATTEMPT, Ticket::token);
             assertTrue(attempt.isSkipped());
             assertThrows(IllegalStateException.class, attempt::value);
-            AcquireOptions once = LONG.withWait(Duration.ZERO);
-            assertFails(Kind.TIMEOUT, () -> Locks.tryWithLock(broker, "k", LONG, it -> broker.acquire("held", once)));
+            assertFails(
+                    Kind.TIMEOUT, () -> Locks.tryWithLock(broker, "k", ATTEMPT, it -> broker.acquire("held", ATTEMPT)));
         }
-        assertFails(Kind.INVALID_INPUT, () -> Locks.tryWithLock(broker, "a b", LONG, Ticket::token));
+        assertFails(Kind.INVALID_INPUT, () -> Locks.tryWithLock(broker, "a b", ATTEMPT, Ticket::token));
+    }
+
+    @Test
+    void aCallThatNeverWaitsRejectsAWait(TicketBroker broker) {
+        AcquireOptions waits = AcquireOptions.defaults().withWait(Duration.ofNanos(1));
+        String block = assertFails(Kind.INVALID_INPUT, () -> Locks.tryWithLock(broker, "k", waits, Ticket::token))
+                .getMessage();
+        String ticket = assertFails(Kind.INVALID_INPUT, () -> broker.tryAcquire("k", waits))
+                .getMessage();
+        assertTrue(block.endsWith("use tryHold") && ticket.endsWith("use acquire"));
+        assertEquals(ticket, broker.tryAcquireAsync("k", waits).exceptionNow().getMessage());
     }
 
     @Test

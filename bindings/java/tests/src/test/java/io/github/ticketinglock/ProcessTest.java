@@ -143,8 +143,9 @@ class ProcessTest {
         server.close();
         calls.add(new Background<>(() -> broker.getLock("k").tryLock()));
         AcquireOptions brief = LONG.withDeadline(Duration.ofMillis(200));
-        calls.add(new Background<>(() -> Locks.tryWithLock(broker, "k", brief, Ticket::token)));
-        calls.add(broker.tryAcquireAsync("k", brief));
+        AcquireOptions once = brief.withWait(Duration.ZERO);
+        calls.add(new Background<>(() -> Locks.tryWithLock(broker, "k", once, Ticket::token)));
+        calls.add(broker.tryAcquireAsync("k", once));
         calls.add(broker.acquireAllAsync(List.of("a", "b"), options));
         calls.add(held.renewAsync(TIMEOUT));
         calls.add(held.releaseAsync());

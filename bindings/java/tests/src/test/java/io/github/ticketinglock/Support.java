@@ -29,6 +29,9 @@ final class Support {
     static final AcquireOptions LONG =
             AcquireOptions.defaults().withWait(Duration.ofSeconds(255)).withLease(Duration.ofSeconds(250));
 
+    /** Like {@link #LONG}, for the calls that never wait. */
+    static final AcquireOptions ATTEMPT = LONG.withWait(Duration.ZERO);
+
     static final Path JAVA_HOME = Path.of(System.getProperty("java.home"));
 
     /** With this option, {@link #runJava} does not enable native access. */
@@ -54,7 +57,7 @@ final class Support {
     }
 
     static boolean isFree(TicketBroker broker, String key) {
-        Optional<Ticket> ticket = broker.tryAcquire(key, LONG);
+        Optional<Ticket> ticket = broker.tryAcquire(key, ATTEMPT);
         ticket.ifPresent(Ticket::release);
         return ticket.isPresent();
     }

@@ -1,6 +1,6 @@
 package io.github.ticketinglock;
 
-import static io.github.ticketinglock.Support.LONG;
+import static io.github.ticketinglock.Support.ATTEMPT;
 import static io.github.ticketinglock.Support.TIMEOUT;
 import static io.github.ticketinglock.Support.assertFails;
 import static io.github.ticketinglock.Support.isFree;
@@ -29,7 +29,7 @@ class TicketingExtensionTest {
 
     @RepeatedTest(2)
     void eachTestGetsANewServer(TicketBroker broker) {
-        broker.tryAcquire("k", LONG).orElseThrow().detach();
+        broker.tryAcquire("k", ATTEMPT).orElseThrow().detach();
         USED.add(broker);
     }
 

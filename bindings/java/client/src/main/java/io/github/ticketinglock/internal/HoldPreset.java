@@ -9,7 +9,9 @@ public enum HoldPreset {
     /** The rules of {@code tryHold}. */
     TRY_HOLD,
     /** The rules of {@code withLock}. */
-    WITH_LOCK;
+    WITH_LOCK,
+    /** The rules of {@code tryWithLock}. */
+    TRY_WITH_LOCK;
 
     private static volatile BiFunction<HoldPreset, Object, Object> selector;
 

@@ -10,7 +10,6 @@ import io.github.ticketinglock.Tickets
 import io.github.ticketinglock.internal.DeferredResults
 import io.github.ticketinglock.internal.HoldPreset
 import io.github.ticketinglock.internal.PendingHold
-import java.time.Duration
 import java.util.Optional
 import java.util.concurrent.CompletableFuture
 import java.util.concurrent.ConcurrentHashMap
@@ -93,12 +92,12 @@ public suspend fun <T> TicketBroker.withLock(
     block: suspend CoroutineScope.(Tickets) -> T,
 ): T = runUnder(awaitHold<Tickets>(keys, options, HoldPreset.WITH_LOCK), block)
 
-/** A second name for [tryHold], with the time limit of [withLock]. It never queues, and ignores the option `wait`. */
+/** A second name for [tryHold], with the time limit of [withLock]. It never queues, and rejects a positive `wait`. */
 public suspend fun <T> TicketBroker.tryWithLock(
     key: String,
     options: AcquireOptions = AcquireOptions.defaults(),
     block: suspend CoroutineScope.(Ticket) -> T,
-): T? = attemptHold(key, options.withWait(Duration.ZERO), HoldPreset.WITH_LOCK)?.let { runUnder(it, block) }
+): T? = attemptHold(key, options, HoldPreset.TRY_WITH_LOCK)?.let { runUnder(it, block) }
 
 private suspend fun TicketBroker.attemptHold(key: String, options: AcquireOptions, preset: HoldPreset): Ticket? =
     try {

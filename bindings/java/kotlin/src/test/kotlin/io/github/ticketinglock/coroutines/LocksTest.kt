@@ -49,11 +49,12 @@ import org.junit.jupiter.api.extension.ExtendWith
 
 /** The lease outlasts the timeout of a test, so a leaked lock fails the test. */
 private val LONG = acquireOptions(wait = 250.seconds, lease = 250.seconds)
+private val ATTEMPT = acquireOptions(lease = 250.seconds)
 
 @ExtendWith(TicketingExtension::class)
 @Timeout(120)
 class LocksTest {
-    private fun TicketBroker.isFree(key: String) = tryAcquire(key, LONG).map { it.release() }.isPresent
+    private fun TicketBroker.isFree(key: String) = tryAcquire(key, ATTEMPT).map { it.release() }.isPresent
 
     private suspend fun until(condition: () -> Boolean) {
         while (!condition()) delay(10)
@@ -75,7 +76,7 @@ class LocksTest {
             assertThrows<IllegalStateException> { acquire.copy().withLock {} }
             assertFalse(broker.isFree("a"))
         }
-        val attempt = broker.tryAcquireAsync("a", LONG)
+        val attempt = broker.tryAcquireAsync("a", ATTEMPT)
         attempt.withLockOrNull {
             assertThrows<IllegalStateException> { attempt.withLockOrNull {} }
             assertFalse(broker.isFree("a"))
@@ -95,7 +96,7 @@ class LocksTest {
         }
         broker.withLock("a", LONG, block)
         broker.withLock(listOf("a", "b"), LONG, block)
-        assertEquals(Unit, broker.tryWithLock("a", LONG, block))
+        assertEquals(Unit, broker.tryWithLock("a", ATTEMPT, block))
         broker.campaign("a", "value", block = block)
     }
 
@@ -136,7 +137,7 @@ class LocksTest {
 
     @Test
     fun `a cancelled coroutine does not start the block of a completed call`(broker: TicketBroker) = runBlocking {
-        val granted = broker.tryAcquireAsync("a", LONG).apply { join() }
+        val granted = broker.tryAcquireAsync("a", ATTEMPT).apply { join() }
         launch {
             cancel()
             granted.withLockOrNull { error("must not run") }
@@ -235,12 +236,18 @@ class LocksTest {
     }
 
     @Test
+    fun `tryWithLock rejects a wait`(broker: TicketBroker) = runBlocking {
+        val error = assertThrows<TicketException> { broker.tryWithLock("a", LONG) {} }
+        assertEquals(Kind.INVALID_INPUT to true, error.kind() to error.message?.endsWith("use tryHold"))
+    }
+
+    @Test
     fun `every block fails after a loss that only its release reveals`(broker: TicketBroker) = runBlocking {
         val block: suspend CoroutineScope.(Ticket) -> Unit = { broker.release("a", it.token()) }
         val forms =
             listOf<suspend () -> Unit>(
                 { broker.withLock("a", LONG, block) },
-                { broker.tryWithLock("a", LONG, block) },
+                { broker.tryWithLock("a", ATTEMPT, block) },
                 { broker.acquireAsync("a", LONG).withLock(block) },
                 { broker.campaign("a", "value", block = block) },
             )
