@@ -41,6 +41,18 @@ impl TicketBroker {
         Ok(Self(Client::open(config)?))
     }
 
+    /// Creates a client from `TICKETING_SERVERS` and the other environment variables that every SDK reads.
+    /// `drain_timeout` is as in `with_drain_timeout`.
+    ///
+    /// Fails like `new`. An `InvalidInput` names the variable.
+    #[uniffi::constructor(default(drain_timeout = None))]
+    pub fn from_env(drain_timeout: Option<f64>) -> Result<Self, TicketError> {
+        warnings::subscribe();
+        let mut config = Config::from_env(std::env::vars_os())?;
+        config.drain_timeout = drain_timeout;
+        Ok(Self(Client::open(config)?))
+    }
+
     /// Starts acquiring the exclusive lock for a key. Acquires of the same key are queued in call order.
     ///
     /// Durations are in seconds; fractions are rounded up. `wait` is the maximum time in the queue: 0 (a
@@ -161,7 +173,8 @@ impl TicketBroker {
         Ok(Acquire(Pending::submit(self.0.adopt(grant.to_core()?, lease).validate()?)))
     }
 
-    /// Like `adopt`, for 1 to 256 grants. If one fails, those that were adopted are released.
+    /// Like `adopt`, for 1 to 256 grants. If the first key in bytewise order fails, nothing changes. If another
+    /// fails, all locks are released.
     #[uniffi::method(default(lease = 60.0))]
     pub fn adopt_all(&self, grants: Vec<Grant>, lease: f64) -> Result<AcquireAll, TicketError> {
         let grants = grants.iter().map(Grant::to_core).collect::<Result<Vec<_>, _>>()?;

@@ -5,7 +5,7 @@ use ticketing::bridge::{Monitor, Output};
 use crate::error::TicketError;
 use crate::pending::run;
 
-/// Reports the loss of a lock. Returned by `keep` and `enter`. It does not own the lock; the ticket does.
+/// Reports the loss of a lock. Returned by `monitor`, `keep` and `enter`. It does not own the lock; the ticket does.
 ///
 /// It also reports a stop request, with the reason `closed`. A running section then still holds its lock.
 #[derive(Debug, uniffi::Object)]

@@ -19,6 +19,7 @@ mod election;
 mod elector;
 mod error;
 mod grant;
+mod hold;
 mod kept;
 mod pending;
 #[cfg(unix)]

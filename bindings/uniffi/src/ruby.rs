@@ -103,7 +103,7 @@ impl Pending {
 impl TicketBroker {
     /// The values are bytes, because a path or a secret need not be valid UTF-8.
     #[uniffi::constructor]
-    fn from_env(
+    fn from_variables(
         variables: HashMap<String, Vec<u8>>,
         max_pending: Option<u32>,
         only_configured: bool,
@@ -197,10 +197,6 @@ impl Tickets {
     /// `enter` without the monitor, which most blocks never need.
     fn start_block(&self) -> Result<(), TicketError> {
         Ok(self.handle.enter()?)
-    }
-
-    fn monitor(&self) -> Result<Kept, TicketError> {
-        Ok(Kept(self.handle.signal()?.clone()))
     }
 
     fn is_hold(&self) -> bool {

@@ -97,6 +97,12 @@ impl Ticket {
         Ok(Kept(self.0.monitor()?))
     }
 
+    /// Returns the handle that reports a stop request or a loss. Its checks read the clock, so they are correct
+    /// even before a task has been cancelled. Fails with `NotHeld` if it is first called after the release.
+    pub fn monitor(&self) -> Result<Kept, TicketError> {
+        Ok(Kept(self.0.signal()?.clone()))
+    }
+
     /// Signals the threads that watch this ticket, as when the section is cancelled. The lock stays held and
     /// renewed until `exit`.
     pub fn request_stop(&self) {

@@ -85,6 +85,11 @@ impl Tickets {
         Ok(Kept(self.handle.monitor()?))
     }
 
+    /// Like `Ticket.monitor`. It reports the loss of any one lock.
+    pub fn monitor(&self) -> Result<Kept, TicketError> {
+        Ok(Kept(self.handle.signal()?.clone()))
+    }
+
     /// Like `Ticket.request_stop`.
     pub fn request_stop(&self) {
         self.handle.request_stop();

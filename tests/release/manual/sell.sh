@@ -30,8 +30,8 @@ set_up() {
     address=$(sed -n 's/.*listening client=\([^ ]*\).*/\1/p' log)
 }
 
-# Rewrites an example to use the test server, a shorter wait, and a lease too long to hide a missing release.
-adapt() { sed -E "s/127.0.0.1:5225/$address/; s/wait: 30/wait: 5/; s/lease: 10/lease: 250/"; }
+# Rewrites an example to use a shorter wait, and a lease too long to hide a missing release.
+adapt() { sed -E "s/wait: 30/wait: 5, lease: 250/"; }
 
 # check_example COMMAND...: checks the behavior of the example that COMMAND runs.
 check_example() {
@@ -47,6 +47,4 @@ check_example() {
     step "the example times out while another client holds the lock"
     "$@" | tee output
     [ "$(tail -n 1 output)" = "sold to another buyer" ]
-
-    step passed
 }

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Compiles the documented Swift example with the generated binding and runs it against a server.
+# Compiles the Swift guide's programs and the tests of `hold` with the generated binding, and runs them against a server.
 # `cargo xtask test manual-uniffi` generates it and runs this script.
 #
 # Requires swiftc. If it is missing and the script runs as root on Debian, the script creates a Debian 13
@@ -31,9 +31,29 @@ if ! command -v swiftc >/dev/null; then
 END
 fi
 
-step "compile the example"
 set_up
-block docs/sdks/swift.md swift "acquired, token" | adapt >main.swift
-follow docs/sdks/swift.md "swiftc"
+compile() { follow docs/sdks/swift.md "swiftc"; }
+run() { follow docs/sdks/swift.md "./sell" "s/127.0.0.1:5225/$address/; s|\./sell|timeout 120 &|"; }
 
-check_example follow docs/sdks/swift.md "./sell" "s|\./sell|timeout 120 &|"
+step "compile the example"
+block docs/sdks/swift.md swift "acquired, token" | adapt >main.swift
+compile
+check_example run
+
+step "the shutdown example finishes its work after SIGTERM"
+block docs/sdks/swift.md swift "SIGTERM" >main.swift
+compile
+TICKETING_SERVERS=$address LD_LIBRARY_PATH=target/release timeout 120 ./sell >output &
+service=$!
+await grep "exporting" output
+kill "$service"
+wait "$service"
+"$built/ticketing" --server "$address" acquire export --wait 0 --token-only
+
+step "the tests of hold"
+cp bindings/uniffi/swift/tests/main.swift .
+compile
+run 2>&1 | tee output
+grep -q 'lock was lost while its block was running key="hidden"' output
+
+step passed

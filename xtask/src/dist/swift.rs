@@ -29,6 +29,7 @@ pub(super) fn package(natives: &[Native], dist: &Path) -> Result<()> {
         (paths::root().join("LICENSE"), "LICENSE"),
         (paths::root().join("packages/swift/Package.swift"), "Package.swift"),
         (generated.join("Ticketing.swift"), "Sources/Ticketing/Ticketing.swift"),
+        (generated.join("Hold.swift"), "Sources/Ticketing/Hold.swift"),
         (generated.join("TicketingFFI.h"), "Sources/TicketingFFI/TicketingFFI.h"),
         (generated.join("TicketingFFI.modulemap"), "Sources/TicketingFFI/module.modulemap"),
     ] {

@@ -64,6 +64,8 @@ const INPUTS: &[(&str, &[Patterns])] = &[
     ("spring", &[JAVA, &["docs/sdks/java-integrations.md", "examples/shop/spring/pom.xml"]]),
     ("release", &[PACKAGED, CONFORMANCE, MANUAL, &["tests/release/packages", "tests/sdk/application", "tests/sdk/lifecycle"]]),
     ("packages", &[PACKAGED, MANUAL, &["CHANGELOG.md", "UPGRADING.md", "tests/release/manual", "tests/release/packages"]]),
+    ("manual-uniffi", &[&["bindings/uniffi/src", "bindings/uniffi/generator", "bindings/uniffi/swift",
+        "bindings/uniffi/uniffi.toml", "tests/release/manual", "docs/sdks/swift.md"]]),
     ("upgrade", &[&["tests/server/chaos", "deploy/monitoring"]]),
     ("rustdoc", &[&["*.rs", "tests/simulation/README.md"]]),
     ("examples", &[PYTHON, NODE, GO, &[

@@ -79,8 +79,7 @@ fn every_guide_links_its_services() {
 
 #[test]
 fn guides_without_a_service_show_a_shutdown() {
-    // Swift has no `hold`.
-    for (guide, _) in GUIDES.iter().filter(|(guide, services)| services.is_empty() && *guide != "swift") {
+    for (guide, _) in GUIDES.iter().filter(|(_, services)| services.is_empty()) {
         let text = read(&format!("docs/sdks/{guide}.md"));
         let section = text.split("\n## ").find(|section| section.starts_with("Shutdown")).unwrap();
         assert!(section.contains(&format!("```{guide}")), "docs/sdks/{guide}.md has no shutdown example");

@@ -5,6 +5,7 @@
 
 mod converters;
 
+use std::fs;
 use std::path::Path;
 
 use anyhow::{Context as _, Result, bail};
@@ -39,5 +40,6 @@ fn main() -> Result<()> {
         generate_with_bindgen_paths(options, paths)
             .with_context(|| format!("cannot generate {directory}"))?;
     }
+    fs::write(Path::new(out).join("swift/Hold.swift"), include_str!("../../swift/Hold.swift"))?;
     converters::check(&Path::new(out).join("swift/Ticketing.swift"))
 }

@@ -54,7 +54,7 @@ module Ticketing
     variables = variables.to_h { |name, value| [name.b.force_encoding(Encoding::UTF_8).scrub, value.b] }
     settings = [max_pending && Native.integer('max_pending', max_pending, 32), only_configured,
                 Native.seconds('drain_timeout', drain_timeout)]
-    Broker.from_native(Native.call { TicketingUniffi::TicketBroker.from_env(variables, *settings) })
+    Broker.from_native(Native.call { TicketingUniffi::TicketBroker.from_variables(variables, *settings) })
   end
 
   # Maps any String to a valid key. The result is the same in every language.
