@@ -68,6 +68,16 @@ async def test_unchecked_attempt_raises(broker: TicketBroker, key: str, name: st
     assert is_free(broker, key)
 
 
+def test_short_circuited_check_names_the_remedy(broker: TicketBroker, key: str) -> None:
+    def run(enabled: bool) -> None:
+        with broker.try_hold(key) as attempt:
+            assert not (attempt and enabled)
+        with pytest.raises(TypeError, match="test the attempt first"), broker.try_hold(key) as attempt:
+            assert not (enabled and attempt)
+
+    run(enabled=False)
+
+
 def test_misuse_is_reported(broker: TicketBroker, key: str) -> None:
     with pytest.warns(ticketing.TicketWarning, match="never acquired"):
         broker.try_lock(key)

@@ -1,10 +1,11 @@
 """What the framework adapters share: defaults, startup checks and key templates."""
 
+import enum
 import importlib.util
 import re
 import string
 import threading
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence, Sized
 from typing import Any
 
 from ._broker import TicketBroker
@@ -38,14 +39,32 @@ def has_other_threads() -> bool:
     return any(not thread.daemon and thread is not threading.current_thread() for thread in threading.enumerate())
 
 
+def _is_collection(value: object) -> bool:
+    # Strings, including lazy ones, and flags also have a length and elements, but each is a single value.
+    is_scalar = isinstance(value, (bytes, bytearray, enum.Enum)) or hasattr(value, "casefold")
+    return not is_scalar and isinstance(value, Sized) and isinstance(value, Iterable)
+
+
 class _KeyFormatter(string.Formatter):
-    """Rejects a default `repr`, with which each process would silently lock another key."""
+    """Rejects a value whose text would silently give two callers different keys for the same resource."""
+
+    #: The field that is being formatted.
+    _field = ""
 
     def get_field(self, field_name: str, args: Sequence[Any], kwargs: Mapping[str, Any]) -> Any:
-        value, name = super().get_field(field_name, args, kwargs)
+        self._field = field_name
+        return super().get_field(field_name, args, kwargs)
+
+    def convert_field(self, value: Any, conversion: str | None) -> Any:
+        field = self._field
         if not isinstance(value, str) and re.search(r" at 0x[0-9a-f]+>", str(value)):
-            raise ValueError(f"{{{field_name}}} contains a memory address, which differs between processes; use an ID")
-        return value, name
+            raise TicketInvalidInput(f"{{{field}}} contains a memory address, which differs between processes; use an ID")
+        if conversion is None and _is_collection(value):
+            raise TicketInvalidInput(
+                f"{{{field}}} is a collection ({type(value).__name__}), and its text as one key would not lock its elements; "
+                f"call broker.hold with several keys, one for each element, or write {{{field}!s}} to lock the text"
+            )
+        return super().convert_field(value, conversion)
 
 
 class KeyTemplate:
@@ -73,6 +92,8 @@ class KeyTemplate:
     def render(self, arguments: Mapping[str, object]) -> str:
         try:
             return key_for(_KeyFormatter().vformat(self._template, (), arguments))
+        except TicketInvalidInput as error:
+            raise self._error(str(error)) from None
         except (AttributeError, LookupError, TypeError, ValueError) as error:
             raise self._error(f"it does not match the arguments of this call: {error!r}") from error
 

@@ -13,7 +13,8 @@ from ._ticketing import Handle
 
 _REMEDY = (
     "acquire it outside atomic(). With ATOMIC_REQUESTS, apply transaction.non_atomic_requests to the view function, "
-    "or for a class-based view to its dispatch method or the result of as_view()"
+    "or for a class-based view to its dispatch method or the result of as_view(). "
+    "The admin calls save_model inside atomic(), so lock around super() in a change_view that has non_atomic_requests"
 )
 
 

@@ -92,7 +92,8 @@ class TryLock[H: Ticket | Tickets = Ticket]:
 
     A decorated function does not run, and returns `SKIPPED`. Python cannot skip the body of a
     `with`, so a block receives an `Attempt`. A block that does not check it raises `TypeError` at its exit,
-    even if the lock was acquired, so that a test finds the mistake.
+    even if the lock was acquired, so that a test finds the mistake. Test the attempt before any other condition,
+    because `if enabled and attempt:` does not check it when `enabled` is false.
 
     >>> def refresh(broker: "TicketBroker") -> None:
     ...     with broker.try_hold("refresh") as attempt:
@@ -163,7 +164,10 @@ class TryLock[H: Ticket | Tickets = Ticket]:
         attempt, self._attempt = self._attempt, None
         self._in_use.release()
         if error is None and attempt is not None and not attempt._is_checked:
-            remedy = "add `as attempt`, and check `attempt.skipped`"
+            remedy = (
+                "add `as attempt`, and check `attempt.skipped` on every path; "
+                "in a condition with `and` or `or`, test the attempt first, as in `if attempt and enabled:`"
+            )
             raise TypeError(f"the block of {self._name}({attempt._keys!r}) also runs without the lock: {remedy}")
 
     @overload

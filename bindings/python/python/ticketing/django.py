@@ -54,7 +54,7 @@ class LockedCommand(BaseCommand):
 
     #: The client. Required.
     lock_broker: TicketBroker | None = None
-    #: A `str.format` template over the command's options. Required.
+    #: A `str.format` template over the command's options. Required. A field must not be a collection, unless it has `!s`.
     lock_key: str = ""
     lock_wait: Seconds = 0
     lock_lease: Seconds = LEASE_SECS

@@ -1,7 +1,10 @@
 """Task locks."""
 
 import contextlib
+import enum
+import ipaddress
 import re
+from collections import UserString, deque
 from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
@@ -10,10 +13,11 @@ from unittest import mock
 
 import pytest
 import ticketing
-from celery import Celery
+from celery import Celery, Task
 from celery.app.trace import build_tracer
+from django.utils.functional import lazystr
 from project import Project
-from support import TIMEOUT, Server, eventually, is_free
+from support import TIMEOUT, Proxy, Server, eventually, is_free
 from ticketing import TicketBroker
 from ticketing.celery import locked
 from ticketing.celery._task import CONTENDED_HEADER
@@ -21,7 +25,7 @@ from ticketing.celery._task import CONTENDED_HEADER
 Mode = Literal["wait", "retry", "skip"] | None
 
 
-def test_manual_example_waits_and_retries_beyond_max_retries(server: Server, broker: TicketBroker, tmp_path: Path) -> None:
+def test_manual_example_retries_beyond_max_retries(server: Server, broker: TicketBroker, tmp_path: Path) -> None:
     with Project(tmp_path, server.address) as project:
         worker = project.start("-m", "celery", "-A", "tasks", "worker", "--concurrency=1", "--loglevel=INFO")
         with broker.lock("exports:blocked", keep=600):
@@ -29,8 +33,12 @@ def test_manual_example_waits_and_retries_beyond_max_retries(server: Server, bro
             worker.find(r"(?s)(Retry in.*?){5}")
             with broker.lock("account:7", keep=600):
                 project.run("import tasks; tasks.settle.delay(account_id=7)")
-                eventually(lambda: server.waiting() == 1)
-            worker.find(r"tasks.settle\S+ succeeded")
+                worker.find(r"tasks.settle\S+ retry")
+                # The only worker process stays available for other keys.
+                project.run("import tasks; tasks.settle.delay(account_id=8)")
+                worker.find(r"tasks.settle\S+ succeeded")
+                assert server.waiting() == 0
+            worker.find(r"(?s)(tasks.settle\S+ succeeded.*?){2}")
         worker.find(r"tasks.export\S+ succeeded")
         scheduler = project.start("-m", "celery", "-A", "periodic", "beat")
         worker.find("acme")
@@ -60,24 +68,75 @@ def test_failed_acquire_is_requeued_unless_the_mode_gives_up(mode: Mode, failure
         assert app.control.purge() == (mode not in expected)
 
 
-def test_countdown_doubles_until_the_task_runs(broker: TicketBroker) -> None:
-    def job(task: Any) -> None:
-        raise task.retry(max_retries=1)
+@pytest.mark.parametrize(("options", "mean_secs"), [({}, 5), ({"on_contention": "retry", "countdown": 100}, 100)])
+def test_countdown_is_random_and_does_not_grow(broker: TicketBroker, options: dict[str, Any], mean_secs: int) -> None:
+    def job() -> None:
+        pass
 
-    headers: dict[str, float] = {}
+    with broker.hold("key"), Celery(broker="memory://") as app:
+        decorate: Any = locked(broker, "key", **options)
+        task = app.task(shared=False, max_retries=0)(decorate(job))
+        deliver, sent, countdowns = build_tracer(task.name, task, app=app), {"headers": {}, "retries": 0}, []
+        for _ in range(60):
+            sent = deliver("id", (), {}, {"id": "id", "retries": sent["retries"], **sent["headers"]}).info.retval.sig.options
+            countdowns.append(sent["countdown"])
+        assert 0.5 * mean_secs <= min(countdowns) < mean_secs < max(countdowns) <= 1.5 * mean_secs
+        assert sent["retries"] == 0
 
-    def deliver() -> Any:
-        nonlocal headers
-        retry = build_tracer(task.name, task, app=app)("id", (), {}, {"id": "id", **headers}).info.retval
-        headers = retry.sig.options.get("headers") or {}
-        return retry
+
+@pytest.mark.parametrize("mode", [None, "wait", "retry", "skip"])
+@pytest.mark.parametrize("wait", [None, 0, 7])
+def test_only_a_call_that_cannot_be_sent_again_waits_by_default(broker: TicketBroker, mode: Mode, wait: int | None) -> None:
+    def job() -> None:
+        pass
+
     with Celery(broker="memory://") as app:
-        task = app.task(bind=True, shared=False, max_retries=0)(locked(broker, "key", wait=0)(job))
-        with broker.hold("key"):
-            assert [deliver().sig.options["countdown"] for _ in range(9)] == [5, 10, 20, 40, 80, 160, 320, 600, 600]
-        assert deliver().sig.options["retries"] == 1
-        with broker.hold("key"):
-            assert deliver().when == 5
+        task = app.task(shared=False)(locked(broker, "key", on_contention=mode, wait=wait)(job))
+        with mock.patch.object(TicketBroker, "hold", wraps=broker.hold) as hold:
+            build_tracer(task.name, task, app=app)("id", (), {}, {"id": "id"})
+            task.apply()
+            task()
+            task.run()
+    defaults: dict[Mode, list[int]] = {"wait": [60, 60, 60, 60], "skip": [0, 0, 0, 0]}
+    expected = defaults.get(mode, [0, 60, 60, 60]) if wait is None else [wait] * 4
+    assert [(call.kwargs["wait"], call.kwargs["lease"]) for call in hold.call_args_list] == [(secs, 30) for secs in expected]
+
+
+@pytest.mark.parametrize("is_graceful", [False, True])
+def test_base_class_cannot_discard_a_task_that_is_sent_again(broker: TicketBroker, is_graceful: bool) -> None:
+    """Like celery-once's `QueueOnce`, this class considers a task queued until it has finished."""
+
+    def apply_async(*_: object, **__: object) -> None:
+        if not is_graceful:
+            raise RuntimeError("already queued")
+
+    def job(account: int, *, amount: int) -> None:
+        pass
+
+    base = type("Deduplicating", (Task,), {"apply_async": apply_async})
+    with broker.hold("key"), Celery(broker="memory://") as app:
+        task = app.task(base=base, shared=False)(locked(broker, "key", wait=0)(job))
+        app.control.purge()
+        request = {"id": "id", "args": [7], "kwargs": {"amount": 1}, "retries": 2, "tenant": "acme"}
+        assert build_tracer(task.name, task, app=app)("id", [7], {"amount": 1}, request).info.state == "RETRY"
+        with app.connection() as connection, connection.SimpleQueue(app.amqp.queues["celery"], no_ack=True) as queue:
+            message = queue.get_nowait()
+    assert message.payload[:2] == [[7], {"amount": 1}]
+    assert [message.headers[name] for name in ("id", "retries", "tenant")] == ["id", 2, "acme"] and message.headers["eta"]
+
+
+@pytest.mark.parametrize("hold_at_least", [None, 60])
+def test_finished_task_succeeds_if_its_release_is_unconfirmed(proxy: Proxy, hold_at_least: int | None) -> None:
+    def job() -> str:
+        proxy.drops_responses = True
+        return "done"
+
+    with ticketing.connect(proxy.address) as broker, Celery(broker="memory://") as app:
+        broker.wait_ready_sync(TIMEOUT)
+        task = app.task(shared=False)(locked(broker, "key", on_contention="retry", hold_at_least=hold_at_least)(job))
+        app.control.purge()
+        assert build_tracer(task.name, task, app=app)("id", (), {}, {"id": "id"}).retval == "done"
+        assert app.control.purge() == 0
 
 
 def test_task_fails_after_a_loss(broker: TicketBroker) -> None:
@@ -178,12 +237,15 @@ def test_redelivery_is_skipped_if_it_never_started_or_the_holder_is_alive(
         app.control.purge()
         delivery = {"redelivered": True, "exchange": "", "routing_key": "celery"}
         request = {"id": "id", "retries": retries, "delivery_info": delivery}
+        countdowns: list[float] = []
         for _ in range(10):
             if not (state := build_tracer(task.name, task, app=app)("id", (), {}, request).info):
                 break
+            countdowns.append(state.retval.when)
             request = {"id": "id", "retries": retries, **state.retval.sig.options["headers"]}
-        # Four countdowns of 5 s are two leases.
-        assert app.control.purge() == 4 * acks_late
+        assert app.control.purge() == len(countdowns)
+        # The task is skipped as soon as its countdowns add up to two leases.
+        assert sum(countdowns[:-1]) < 20 <= sum(countdowns) if acks_late else not countdowns
 
 
 def test_retry_after_a_redelivery_is_not_skipped(broker: TicketBroker) -> None:
@@ -299,7 +361,7 @@ def test_mark_of_a_retry_expires_soon_after_its_delay(server: Server, broker: Ti
         raise task.retry(**{option: eta if option == "eta" else delay_secs})
 
     with Celery(broker="memory://") as app:
-        task = app.task(bind=True, shared=False)(locked(broker, "key", hold_at_least=3600)(job))
+        task = app.task(bind=True, shared=False)(locked(broker, "key", on_contention="retry", hold_at_least=3600)(job))
         build_tracer(task.name, task, app=app)("id", (), {}, {"id": "id"})
         assert min(delay_secs, 3400) < server.lock(marks[0])["lease_left_seconds"] < min(delay_secs, 3600) + 300
 
@@ -369,6 +431,24 @@ def test_key_with_a_memory_address_is_rejected(broker: TicketBroker, key: str) -
         locked(broker, key)(lambda name, order, orders: None)(name, order, [order])
 
 
+@pytest.mark.parametrize("ids", [[1, 2], [1], [], (1, 2), {1}, frozenset({1}), {"a": 1}, {"a": 1}.keys(), range(2), deque([1])])
+@pytest.mark.parametrize("field", ["ids", "order[ids]"])
+def test_key_with_a_collection_is_rejected_unless_it_is_converted(broker: TicketBroker, field: str, ids: object) -> None:
+    def is_locked(ids: object, order: object) -> bool:
+        return not is_free(broker, ticketing.key_for(f"account:{ids}"))
+
+    with pytest.raises(ticketing.TicketInvalidInput, match=rf"hold with several keys.*{re.escape(field)}!s"):
+        locked(broker, f"account:{{{field}}}")(is_locked)(ids, {"ids": ids})
+    assert locked(broker, f"account:{{{field}!s}}")(is_locked)(ids, {"ids": ids})
+
+
+@pytest.mark.parametrize(
+    "value", ["ab", b"ab", lazystr("ab"), UserString("ab"), enum.Flag("Access", "READ")(1), ipaddress.ip_network("::/0")]
+)
+def test_key_accepts_an_iterable_scalar(broker: TicketBroker, value: object) -> None:
+    assert not locked(broker, "{value}")(lambda value: is_free(broker, f"{value}"))(value)
+
+
 @pytest.mark.parametrize("mode", [None, "wait", "retry", "skip"])
 def test_direct_and_eager_calls(broker: TicketBroker, mode: Mode) -> None:
     def ship(task: Any, order: dict[str, str], nested: str = "other") -> str:
@@ -404,7 +484,9 @@ def test_direct_and_eager_calls(broker: TicketBroker, mode: Mode) -> None:
         ({"on_contention": "drop"}, "'wait', 'retry' or 'skip'"),
         ({"broker": "redis"}, "ticketing.connect"),
         *(({name: -1}, name) for name in ("limit", "wait", "lease", "keep", "hold_at_least", "countdown")),
-        ({"hold_at_least": float("inf")}, "hold_at_least"),
+        ({"hold_at_least": float("inf"), "on_contention": "skip"}, "hold_at_least"),
+        ({"hold_at_least": 5}, "requires on_contention.*'skip'.*'retry'"),
+        ({"hold_at_least": timedelta(hours=1), "wait": 5}, "requires on_contention"),
     ],
 )
 def test_invalid_option_fails_at_import(broker: TicketBroker, options: dict[str, Any], message: str) -> None:
@@ -425,7 +507,7 @@ def test_beat_rejects_a_minimum_hold_of_a_whole_interval(
         from celery.schedules import crontab
         from tasks import *
         @app.task(name="digest", autoretry_for=[OSError])
-        @locked(broker, "digest", hold_at_least={hold_secs})
+        @locked(broker, "digest", on_contention="skip", hold_at_least={hold_secs})
         def digest(): pass
         app.conf.beat_schedule = dict(often=dict(task="digest", schedule={schedule}))
         app.start(["beat"])

@@ -417,6 +417,46 @@ def test_atomic_requests_lose_no_deposit_with_a_hold(server: Server, tmp_path: P
         assert project.balance() == 4
 
 
+@pytest.mark.parametrize("atomic_requests", [False, True])
+def test_admin_recipe_saves_under_the_lock(server: Server, tmp_path: Path, atomic_requests: bool) -> None:
+    with Project(tmp_path, server.address) as project:
+        project.write("mysite/settings.py", f"DATABASES['default']['ATOMIC_REQUESTS'] = {atomic_requests}")
+        project.run("""
+            import django, logging, pytest, ticketing, warnings
+            django.setup()
+            from django.contrib.auth.models import User
+            from django.db import transaction
+            from django.db.models.signals import post_save
+            from django.test import Client
+            from locks import broker
+            from shop.models import Account
+
+            django.core.management.call_command("migrate", run_syncdb=True)
+            logging.getLogger("django.request").disabled = True
+            warnings.simplefilter("error", ticketing.TicketWarning)
+            Account.objects.create(id=1)
+            client = Client(SERVER_NAME="localhost")
+            client.force_login(User.objects.create_superuser("admin"))
+            holders = []
+
+            def count_holders(**_):
+                transaction.on_commit(lambda: holders.append(broker.status_sync("account:1").holders))
+
+            post_save.connect(count_holders, Account)
+            assert client.post("/admin/shop/account/1/change/", {"balance": 5}).status_code == 302
+            assert holders == [1]
+
+            def hold_inside(**_):
+                with broker.hold("other"):
+                    pass
+
+            post_save.connect(hold_inside, Account)
+            with pytest.raises(ticketing.TicketInvalidInput, match="change_view.*non_atomic_requests"):
+                client.post("/admin/shop/account/1/change/", {"balance": 6})
+        """)
+        assert project.balance() == 5
+
+
 def test_command_fails_after_a_loss(server: Server, tmp_path: Path) -> None:
     with Project(tmp_path, server.address) as project:
         project.write("shop/management/commands/digest.py", """
@@ -451,6 +491,10 @@ def test_misuse_names_the_remedy(server: Server, tmp_path: Path) -> None:
             ]:
                 with pytest.raises((CommandError, TypeError), match=message):
                     call_command(type("Invalid", (Command,), {name: value})())
+            command = type("Tenants", (Command,), {"lock_key": "{tenants}"})
+            command.add_arguments = lambda self, parser: parser.add_argument("tenants", nargs="+")
+            with pytest.raises(CommandError, match="hold with several keys"):
+                call_command(command(), "a", "b")
             TestCase.setUpClass()
             call_command("digest")
         """)

@@ -7,14 +7,15 @@ import contextlib
 import functools
 import inspect
 import itertools
+import random
 from collections.abc import Callable
 from typing import Any, Literal, NoReturn, overload
 
-from celery import current_task, schedules, signals
+from celery import Task, current_task, schedules, signals
 from celery.exceptions import Retry
 
 from .._adapter import KEEP_SECS, LEASE_SECS, KeyTemplate, check_broker, has_other_threads
-from .._broker import DEFAULT_WAIT, TicketBroker
+from .._broker import TicketBroker
 from .._errors import (
     TicketAuthError,
     TicketClosed,
@@ -37,10 +38,10 @@ from ._retry import Handover
 
 #: How long a redelivered "skip" task has found its lock held. A message that is sent again loses the `redelivered` flag.
 CONTENDED_HEADER = "ticketing_contended_secs"
-#: The countdown with which a task was last sent again after a timeout in the queue.
-COUNTDOWN_HEADER = "ticketing_countdown_secs"
-#: Well below the visibility timeout of Redis, after which a delayed message is delivered twice.
-MAX_COUNTDOWN_SECS = 600
+#: The default wait of `TicketBroker.hold`, which outlasts the lease of a crashed holder.
+HOLD_WAIT_SECS = 60
+#: The range of the random factor on `countdown`. Without it, tasks that collided once would return together.
+MIN_JITTER, MAX_JITTER = 0.5, 1.5
 #: Faults of the worker's client, not of the task. Such a worker would otherwise fail the whole queue within seconds.
 WORKER_ERRORS = TicketAuthError, TicketClosed, TicketTlsError, TicketUnsupported, TicketWrongDomain
 
@@ -89,21 +90,23 @@ def locked[**P, R](
 ) -> Callable[[Callable[P, R]], Callable[P, R | None]]:
     """Returns a decorator, for use below `@app.task`, that holds a lock while the task runs.
 
-    `key` is a `str.format` template over the task's arguments. The ticket is `self.request.ticket`. After a loss, a task
+    `key` is a `str.format` template over the task's arguments. A call raises `TicketInvalidInput` if a field is a
+    collection, unless the field has a conversion such as `!s`. The ticket is `self.request.ticket`. After a loss, a task
     that returns normally fails with `TicketNotHeld`. If the lock is not acquired within `wait`, `on_contention` applies:
 
-    - By default, the task is sent again with `countdown`, which doubles after each timeout, up to ten minutes.
-      This does not count against `max_retries`. An eager or direct call has no queue, and raises the error.
-    - `wait`: raises `TicketTimeout`. `wait` defaults to 30 s in these two modes, and to 0 otherwise.
-    - `retry`: sends the task again like the default, but with a constant `countdown`.
-    - `skip`: returns `None`. A retry or a redelivery is handled as by `retry`, because the
+    - `retry`, the default: sends the task again, after a random 0.5 to 1.5 times `countdown`. This does not count against
+      `max_retries`, and bypasses a base class's `apply_async`. `wait` defaults to 0, so a task occupies no worker while
+      its key is held. An eager or direct call has no queue, and is handled as by `wait`.
+    - `wait`: raises `TicketTimeout`. `wait` defaults to 60 s.
+    - `skip`: returns `None`. `wait` defaults to 0. A retry or a redelivery is sent again as by `retry`, because the
       holder may be the task's own failed attempt. A redelivery is skipped after twice the `lease`
       or `hold_at_least`, which only a running holder outlasts.
 
     If an outage or a leader change fails the acquire, `skip` raises, and the other modes send the task again.
     If the worker's client is misconfigured or closed, every mode logs an error and sends the task again.
 
-    A failed attempt keeps the lock for the rest of `hold_at_least`, so duplicates are still skipped. Its own retry
+    `hold_at_least` requires `on_contention`: `skip` drops a task that arrives within the minimum, and `retry` runs it
+    afterwards. A failed attempt also keeps the lock for the rest of the minimum. Its own retry
     releases that lock once the attempt has ended, except in the cases below.
     It never releases a lock that the attempt has lost, or that another thread's block still uses.
 
@@ -111,8 +114,8 @@ def locked[**P, R](
     locking a second key, `KEY:failed:TOKEN`, and the retry releases nothing until it sees that mark.
     `autoretry_for` needs no mark.
 
-    A mark lasts for the retry's delay, the decorator's `wait` and `countdown`, and two more minutes, but no longer
-    than `hold_at_least`. With the defaults, a task that polls every 10 s therefore holds up to 17 marks. With
+    A mark lasts for the retry's delay, the decorator's `wait`, 1.5 times its `countdown`, and two more minutes, but no
+    longer than `hold_at_least`. With the defaults, a task that polls every 10 s therefore holds up to 14 marks. With
     tenants, they count toward the quota, and the credential's `acquire` prefixes must cover them.
 
     In these cases, the retry still waits for the minimum. With `on_contention="wait"`, it raises `TicketTimeout` if
@@ -130,28 +133,40 @@ def locked[**P, R](
     check_broker("broker", broker)
     if on_contention not in (None, "wait", "retry", "skip"):
         raise TicketInvalidInput(f"on_contention must be 'wait', 'retry' or 'skip', not {on_contention!r}")
-    is_waiting = on_contention in (None, "wait")
-    if wait is None:
-        wait = DEFAULT_WAIT if is_waiting else 0
     countdown_secs = to_secs("countdown", countdown)
-    attempt_secs = to_secs("wait", wait) + countdown_secs
     hold_secs = to_secs("hold_at_least", hold_at_least or 0)
+    if hold_secs and on_contention is None:
+        raise TicketInvalidInput(
+            f"hold_at_least of the key {key!r} requires on_contention: pass 'skip' to drop a task that arrives "
+            "within the minimum, such as a duplicate, or 'retry' to run that task after the minimum"
+        )
     # The lock of a crashed attempt has expired by then, even if a failover has extended it.
     expiry_secs = 2 * max(to_secs("lease", lease), hold_secs)
 
-    def lock(key: str) -> Lock:
+    def lock(key: str, wait: Seconds | None) -> Lock:
         return broker.hold(key, wait=wait, lease=lease, limit=limit, keep=keep, hold_at_least=hold_at_least)
 
+    def wait_secs(task: Any) -> float:
+        if wait is not None:
+            return to_secs("wait", wait)
+        # A wait inside a worker counts against the task's time limit, and delays the tasks of other keys.
+        return 0 if on_contention == "skip" or requeues_on_timeout(task) else HOLD_WAIT_SECS
+
+    def requeues_on_timeout(task: Any) -> bool:
+        return on_contention != "wait" and _has_queue(task)
+
     def acquire(stack: contextlib.ExitStack[bool | None], task: Any, key: str) -> Ticket:
+        secs = wait_secs(task)
         if not (hold_at_least and task) or task.request.called_directly:
-            return stack.enter_context(lock(key))
-        handover = Handover(broker, task.request, key, hold_secs, attempt_secs, requeues=not is_waiting)
-        return stack.enter_context(handover.hold(lock))
+            return stack.enter_context(lock(key, secs))
+        recheck_secs = secs + MAX_JITTER * countdown_secs
+        handover = Handover(broker, task.request, key, hold_secs, recheck_secs, requeues_on_timeout(task))
+        return stack.enter_context(handover.hold(lambda key: lock(key, secs)))
 
     def decorate(function: Callable[P, R]) -> Callable[P, R | None]:
         signature = _task_signature(function)
         template = KeyTemplate(f"the key of {function.__qualname__}", key, signature.parameters)
-        lock(key_for(key))._validate()
+        lock(key_for(key), wait)._validate()
 
         @functools.wraps(function)
         def run(*args: P.args, **kwargs: P.kwargs) -> R | None:
@@ -163,33 +178,31 @@ def locked[**P, R](
                     ticket = acquire(stack, task, template.render(call.arguments))
                 except TicketError as error:
                     is_contention = isinstance(error, TicketTimeout)
-                    mode, headers = on_contention, {}
+                    mode, headers = on_contention or "retry", {}
+                    delay_secs = round(countdown_secs * random.uniform(MIN_JITTER, MAX_JITTER), 3)
                     if mode == "skip" and task:
                         if (secs := _contended_secs(task)) is None:
                             mode = "retry" if task.request.retries else mode
                         elif secs < expiry_secs or not is_contention:
                             # Bounded, because Redis also redelivers any attempt that outlasts its visibility timeout.
-                            mode, headers = "retry", {CONTENDED_HEADER: secs + attempt_secs if is_contention else 0}
+                            secs = secs + wait_secs(task) + delay_secs if is_contention else 0
+                            mode, headers = "retry", {CONTENDED_HEADER: secs}
                     if mode == "skip" and is_contention:
                         logger.info("task skipped: lock is held task=%s key=%r", function.__qualname__, error.key)
                         return None
                     if isinstance(error, WORKER_ERRORS):
                         logger.error("task not started: %s task=%s kind=%s", error, function.__qualname__, error.kind)
-                        _requeue(task, error, countdown_secs, headers)
-                    if mode is None and is_contention and task:
-                        secs = _next_countdown_secs(task, countdown_secs)
-                        _requeue(task, error, secs, {COUNTDOWN_HEADER: secs})
+                        _requeue(task, error, delay_secs, headers)
                     # A "skip" task that ran later could repeat the work of the holder.
-                    requeues = mode == "retry" or (is_waiting and not is_contention)
+                    requeues = mode == "retry" or (mode == "wait" and not is_contention)
                     # `TicketNotHeld` means that the grant was lost before the task could start.
                     if requeues and (error.transient or isinstance(error, (TicketIndeterminate, TicketNotHeld))):
-                        _requeue(task, error, countdown_secs, headers)
+                        _requeue(task, error, delay_secs, headers)
                     raise
                 if task:
                     task.request.ticket = ticket
-                    # `Task.retry` copies the headers, and its message has neither been redelivered nor timed out.
-                    for header in CONTENDED_HEADER, COUNTDOWN_HEADER:
-                        (task.request.headers or {}).pop(header, None)
+                    # `Task.retry` copies the headers, and its message has not been redelivered.
+                    (task.request.headers or {}).pop(CONTENDED_HEADER, None)
                 try:
                     return function(*args, **kwargs)
                 except SystemExit:
@@ -232,18 +245,19 @@ def _contended_secs(task: Any) -> float | None:
     return secs
 
 
-def _next_countdown_secs(task: Any, first_secs: float) -> float:
-    last_secs: float = (task.request.headers or {}).get(COUNTDOWN_HEADER, 0)
-    return max(first_secs, min(2 * last_secs, MAX_COUNTDOWN_SECS))
+def _has_queue(task: Any) -> bool:
+    """Whether this call came from a message, which can be sent again."""
+    return bool(task) and not (task.request.called_directly or task.request.is_eager)
 
 
 def _requeue(task: Any, error: TicketError, countdown_secs: float, headers: dict[str, float]) -> NoReturn:
     """`Task.retry` would spend the task's `max_retries` on contention, and then drop the work."""
-    if not task or task.request.called_directly or task.request.is_eager:
+    if not _has_queue(task):
         raise error
     signature = task.signature_from_request(countdown=countdown_secs, retries=task.request.retries)
     signature.options["headers"] = (signature.options.get("headers") or {}) | headers
-    signature.apply_async()
+    # A base class that deduplicates, such as celery-once's `QueueOnce`, would discard this message as a duplicate of itself.
+    Task.apply_async(task, signature.args, signature.kwargs, **signature.options)
     raise Retry(exc=error, when=countdown_secs, sig=signature)
 
 
