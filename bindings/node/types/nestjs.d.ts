@@ -52,16 +52,21 @@ export type TicketingAsyncOptions = {
  * method's arguments whose result is passed through `keyFor`. On a `Cron` method, set `skip` and `holdAtLeast`, so that
  * each firing runs in at most one replica.
  *
+ * On the `process` method of a BullMQ processor, a job that cannot get its lock is delayed by 2.5 to 7.5 s, which consumes
+ * no attempt. That covers contention, an outage and a shutdown. With `skip`, and on other methods, no job is delayed.
+ *
  * Invalid arguments throw `TypeError` or `TicketInvalidInput` at startup. The method rejects like `hold`, which
  * includes `TicketNotHeld` after a loss.
  */
 export function Locked(key: string | ((...args: any[]) => string), options?: LockedOptions): AsyncMethodDecorator;
 
 /**
- * Options for `Locked`: those of `hold`, except that `wait` defaults to 30 s and `lease` to 60 s. If the first argument
- * is a BullMQ job, `wait` defaults to 30 s more than the lease, and at most 255 s. With a `holdAtLeast` above 250 s, that
- * wait and the wait of a retry under `skip` are 5 s more than the minimum, and at most 24 h. An acquire that gets no
+ * Options for `Locked`: those of `hold`, with its default `wait` of 60 s and `lease` of 30 s. An acquire that gets no
  * response is always resolved.
+ *
+ * On the `process` method of a BullMQ processor, `wait` defaults to 0, because the job is delayed instead. If the first
+ * argument of another method is a BullMQ job, `wait` defaults to 60 s more than the lease, and at most 255 s. With a
+ * `holdAtLeast` above 250 s, that wait and the wait of a retry under `skip` are 5 s more than the minimum, and at most 24 h.
  */
 export type LockedOptions = HoldOptions & Skipping & Pick<AcquireOptions, "resolve">;
 

@@ -1,10 +1,12 @@
 'use strict';
 
 /**
- * Options for `Locked`: those of `hold`, except that `wait` defaults to 30 s and `lease` to 60 s. If the first argument
- * is a BullMQ job, `wait` defaults to 30 s more than the lease, and at most 255 s. With a `holdAtLeast` above 250 s, that
- * wait and the wait of a retry under `skip` are 5 s more than the minimum, and at most 24 h. An acquire that gets no
+ * Options for `Locked`: those of `hold`, with its default `wait` of 60 s and `lease` of 30 s. An acquire that gets no
  * response is always resolved.
+ *
+ * On the `process` method of a BullMQ processor, `wait` defaults to 0, because the job is delayed instead. If the first
+ * argument of another method is a BullMQ job, `wait` defaults to 60 s more than the lease, and at most 255 s. With a
+ * `holdAtLeast` above 250 s, that wait and the wait of a retry under `skip` are 5 s more than the minimum, and at most 24 h.
  *
  * @typedef {HoldOptions & Skipping & Pick<AcquireOptions, 'resolve'>} LockedOptions
  */
@@ -40,6 +42,7 @@ const input = require('../input.js');
 const { lazyKind, lazyMessage, warnOfLazyResult } = require('../lazy.js');
 const { LOCK_OPTIONS, checkBlock } = require('../params.js');
 const { Drain, drains } = require('./drain.js');
+const { delayJob, isJobEntry } = require('./jobs.js');
 const { Inject, StreamableFile } = require('./peers.js').loadNest();
 const { injectSchedulerRegistry, readSchedule } = require('./schedule.js');
 
@@ -47,8 +50,8 @@ const { injectSchedulerRegistry, readSchedule } = require('./schedule.js');
 const MAX_LEASE = 250;
 const MAX_WAIT = 24 * 3600;
 const RETRY_MARGIN = 5;
-const DEFAULT_LEASE = 60;
-const DEFAULT_WAIT = 30;
+const DEFAULT_LEASE = 30;
+const DEFAULT_WAIT = 60;
 
 const tickets = new AsyncLocalStorage();
 
@@ -56,6 +59,9 @@ const tickets = new AsyncLocalStorage();
  * Runs an async method of a provider or controller under an auto-renewed lock. `key` is a key, or a function of the
  * method's arguments whose result is passed through `keyFor`. On a `Cron` method, set `skip` and `holdAtLeast`, so that
  * each firing runs in at most one replica.
+ *
+ * On the `process` method of a BullMQ processor, a job that cannot get its lock is delayed by 2.5 to 7.5 s, which consumes
+ * no attempt. That covers contention, an outage and a shutdown. With `skip`, and on other methods, no job is delayed.
  *
  * Invalid arguments throw `TypeError` or `TicketInvalidInput` at startup. The method rejects like `hold`, which
  * includes `TicketNotHeld` after a loss.
@@ -95,16 +101,30 @@ function Locked(key, options = {}) {
       const lockKey = typeof key === 'string' ? key : keyFor(input.text(`@Locked ${label}: the result of key`, key(...args)));
       const firing = schedule?.currentFiring(this);
       const options = firing ? { ...lockOptions, holdAtLeast: firing.holdAtLeast } : lockOptions;
-      return await drain.run(label, async (call) => {
-        if (firing && !(await claimFiring(broker, `${lockKey}:${firing.name}`))) return undefined;
-        const run = async (/** @type {Ticket} */ ticket) => {
-          call.enter(ticket);
-          return checkResult(method, label, await tickets.run(ticket, () => method.apply(this, args)));
-        };
-        if (!(skip ?? firing)) return await broker.hold(lockKey, { ...options, wait: options.wait ?? defaultWait(options, args[0]) }, run);
-        if (!isRetry(args[0])) return (await broker.tryHold(lockKey, options, run)).value;
-        return await broker.hold(lockKey, { ...options, wait: Math.max(options.wait ?? 0, retryWait(options)) }, run);
-      });
+      const skips = skip ?? Boolean(firing);
+      let canDelay = !skips && isJobEntry(this, prototype, name, args[0]);
+      try {
+        return await drain.run(label, async (call) => {
+          if (firing && !(await claimFiring(broker, `${lockKey}:${firing.name}`))) return undefined;
+          const run = async (/** @type {Ticket} */ ticket) => {
+            call.enter(ticket);
+            // A job that started after the stop request of a shutdown would only fail, and spend its attempt.
+            if (canDelay) ticket.signal.throwIfAborted();
+            canDelay = false;
+            return checkResult(method, label, await tickets.run(ticket, () => method.apply(this, args)));
+          };
+          if (!skips) {
+            const wait = options.wait ?? (canDelay ? 0 : defaultWait(options, args[0]));
+            return await broker.hold(lockKey, { ...options, wait }, run);
+          }
+          if (!isRetry(args[0])) return (await broker.tryHold(lockKey, options, run)).value;
+          return await broker.hold(lockKey, { ...options, wait: Math.max(options.wait ?? 0, retryWait(options)) }, run);
+        });
+      } catch (error) {
+        // Invalid input would fail in the same way after every delay.
+        if (!canDelay || error instanceof TicketInvalidInput) throw error;
+        return await delayJob(label, error, args);
+      }
     };
     descriptor.value = copyMetadata(method, locked);
   };
@@ -139,8 +159,8 @@ function validate(key, options, method) {
 }
 
 /**
- * The wait of a running BullMQ job outlasts the lease of a crashed holder. BullMQ attempts a job once by default, so a
- * timeout would fail it permanently.
+ * The wait of a running BullMQ job outlasts the lease of a crashed holder. Such a job cannot be delayed, and BullMQ attempts
+ * it once by default, so a timeout would fail it permanently.
  *
  * @type {(options: HoldOptions, job: any) => number}
  */

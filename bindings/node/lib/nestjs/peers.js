@@ -47,6 +47,16 @@ function loadSchedule() {
   }
 }
 
+/** @returns {{ DelayedError: new () => Error }} */
+function loadBullMq() {
+  try {
+    // @ts-ignore: not installed for the type check
+    return require('bullmq');
+  } catch {
+    return loadFromApplication('bullmq');
+  }
+}
+
 /** @type {(name: string) => any} */
 function loadIfInstalled(name) {
   try {
@@ -65,4 +75,4 @@ function loadFromApplication(name) {
   }
 }
 
-module.exports = { loadCron, loadNest, loadNestCore, loadSchedule };
+module.exports = { loadBullMq, loadCron, loadNest, loadNestCore, loadSchedule };

@@ -53,7 +53,11 @@ test('the BullMQ worker takes no job with a wrong secret', (t) => {
 });
 
 test('the NestJS worker', (t) => {
-  const replacements = (addr) => ({ "'127.0.0.1:5225'": `'${addr}', secret: process.env.SECRET`, 'drainTimeout: 25': 'drainTimeout: 1' });
+  const replacements = (addr) => ({
+    "'127.0.0.1:5225'": `'${addr}', secret: process.env.SECRET`,
+    'drainTimeout: 25': 'drainTimeout: 1',
+    '${job.data.tenant}`)': '${job.data.tenant}`, { wait: 60 })',
+  });
   // Jobs get their attempts from the queue of the application.
   const epilogue = `
     const { getQueueToken } = await import('@nestjs/bullmq');
@@ -71,17 +75,16 @@ test('the NestJS worker', (t) => {
       start(SECRET);
       const [job] = await until('the job', () => queue.getJobs(['completed', 'failed']).then((jobs) => jobs.length > 0 && jobs));
       assert.equal(await job.getState(), 'completed');
-      assert.match(job.stacktrace[0], /did not start/);
+      assert.deepEqual([job.attemptsStarted, job.attemptsMade], [2, 1]);
       assert.equal(readFileSync(path.join(cwd, 'history'), 'utf8').match(/"start"/g).length, 1);
     });
   });
 });
 
 test('a job with one attempt outlasts a slow holder', async (t) => {
-  const examples = { 'bullmq.mjs': {}, 'nestjs-bullmq.mts': { '@Locked(keyOf)': '@Locked(keyOf, { wait: 1 })' } };
-  for (const [name, shortWait] of Object.entries(examples)) {
+  for (const name of ['bullmq.mjs', 'nestjs-bullmq.mts']) {
     const secret = name.endsWith('.mts') ? 'secret: process.env.SECRET' : '{ secret: process.env.SECRET }';
-    const replacements = (addr) => ({ "'127.0.0.1:5225'": `'${addr}', ${secret}`, ...shortWait });
+    const replacements = (addr) => ({ "'127.0.0.1:5225'": `'${addr}', ${secret}` });
     await deploy(t, name, { replacements }, async ({ queue, start, observer }) => {
       const { id } = await queue.add('export', { tenant: 'acme' });
       const isFinished = async () => (await queue.getJobCountByTypes('completed', 'failed')) > 0;

@@ -64,8 +64,9 @@ function settled(queue, count) {
   return until('the jobs', async () => (await queue.getJobCountByTypes('completed', 'failed')) === count);
 }
 
-for (const isTicketingFirst of [true, false]) {
-  test(`a rolling restart loses no deposit, with TicketingModule ${isTicketingFirst ? 'first' : 'last'}`, (t) =>
+// With a wait, jobs are in the lock's queue at the shutdown. Without one, they are delayed.
+for (const [isTicketingFirst, wait] of [[true, 60], [false, 60], [false, undefined]]) {
+  test(`a rolling restart loses no deposit, with TicketingModule ${isTicketingFirst ? 'first' : 'last'} and a wait of ${wait ?? 0} s`, (t) =>
     deploy(t, async ({ queue, startReplica }) => {
       let balance = 0;
       const deposit = async () => {
@@ -74,9 +75,10 @@ for (const isTicketingFirst of [true, false]) {
         balance = before + 1;
       };
       await queue.addBulk(Array.from({ length: 100 }, () => ({ name: 'deposit', data: {} })));
-      const old = await startReplica(deposit, { isTicketingFirst });
+      const options = { isTicketingFirst, lockOptions: { wait } };
+      const old = await startReplica(deposit, options);
       await until('the first deposits', () => balance >= 5);
-      await Promise.all([old.close(), startReplica(deposit, { isTicketingFirst })]);
+      await Promise.all([old.close(), startReplica(deposit, options)]);
       await settled(queue, 100);
       assert.deepEqual([balance, (await queue.getFailed()).map(({ failedReason }) => failedReason)], [100, []]);
     }));
@@ -100,18 +102,18 @@ test('without a drainTimeout, a long job is not signalled at shutdown', { concur
   await Promise.all([true, false].map((isFirst) => t.test(`TicketingModule ${isFirst ? 'first' : 'last'}`, (t) => check(t, isFirst))));
 });
 
-test("the default wait of a job outlasts a crashed holder's lease, and that of a request is unchanged", (t) =>
+test('a job tries once by default, and a request has the wait and the lease of hold', (t) =>
   deploy(t, async ({ queue, startReplica }) => {
-    const cases = [[{}, 90], [{ lease: 120 }, 150], [{ lease: 10, holdAtLeast: 40 }, 70], [{ lease: 250 }, 255], [{ wait: 5 }, 5], [{ skip: true }, 0]];
-    cases.push([{ holdAtLeast: 3600 }, 3605], [{ holdAtLeast: 86_400 }, 86_400]);
-    for (const [index, [lockOptions, expected]] of cases.entries()) {
+    const cases = [[{}, [0, 60]], [{ lease: 120 }, [0, 60]], [{ holdAtLeast: 3600 }, [0, 60]], [{ wait: 5 }, [5, 5]], [{ skip: true }, [0, 0]]];
+    for (const [index, [lockOptions, waits]] of cases.entries()) {
       const app = await startReplica(() => {}, { lockOptions });
       const { mock } = t.mock.method(app.get(TicketBroker), 'hold', async () => {});
       await queue.add('deposit', {});
       await settled(queue, index + 1);
       await fetch(await app.getUrl(), { method: 'POST', headers: { connection: 'close' } });
       await app.close();
-      assert.deepEqual(mock.calls.map((call) => call.arguments[1].wait), [expected, lockOptions.skip ? 0 : (lockOptions.wait ?? 30)]);
+      const expected = waits.map((wait) => [wait, lockOptions.lease ?? 30]);
+      assert.deepEqual(mock.calls.map(({ arguments: [, { wait, lease }] }) => [wait, lease]), expected);
     }
   }));
 

@@ -89,6 +89,19 @@ test('a method that returns after a loss rejects, however it was called', async 
   }
 });
 
+test("the default wait of a method that receives a running job outlasts a crashed holder's lease", async (t) => {
+  const { addr } = await startServer(t);
+  const cases = [[{}, 90], [{ lease: 120 }, 180], [{ lease: 10, holdAtLeast: 40 }, 100], [{ lease: 250 }, 255], [{ wait: 5 }, 5], [{ skip: true }, 0]];
+  cases.push([{ holdAtLeast: 3600 }, 3605], [{ holdAtLeast: 86_400 }, 86_400]);
+  for (const [options, expected] of cases) {
+    const Jobs = service([Locked('k', options)]);
+    const app = await boot(t, addr, Jobs);
+    const { mock } = t.mock.method(app.get(TicketBroker), 'hold', async () => {});
+    await app.get(Jobs).run({ attemptsStarted: 1 });
+    assert.equal(mock.calls[0].arguments[1].wait, expected);
+  }
+});
+
 test('skip resolves to undefined while the lock is held', async (t) => {
   const Jobs = service([Locked('k', { skip: true })]);
   const app = await boot(t, (await startServer(t)).addr, Jobs);
