@@ -1,6 +1,7 @@
 package io.github.ticketinglock.spring;
 
 import java.lang.reflect.Method;
+import java.util.Collection;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
@@ -28,6 +29,7 @@ import org.springframework.util.Assert;
 /** The lock name of a {@link Locked} method. A mistake in it would silently select another lock, so it is strict. */
 final class KeyTemplate {
     private static final String EXAMPLE = "write the key like \"account:#{#id}\"";
+    private static final String SEVERAL_KEYS = "call TicketBroker.holdAll with several keys, one for each element";
 
     private final String template;
     private final Class<?>[] types;
@@ -70,6 +72,14 @@ final class KeyTemplate {
 
     private static String text(Expression part, @Nullable Object value) {
         Assert.notNull(value, () -> part.getExpressionString() + " is null: pass a value, or add a default with ?:");
+        // Calls for [1, 2] and [2, 1], or for [1, 2] and [1], would not exclude each other.
+        Assert.isTrue(
+                !(value instanceof Collection || value instanceof Map),
+                () -> "%s is a collection: %s, or write #{%1$s.toString()} to lock its text as one key"
+                        .formatted(part.getExpressionString(), SEVERAL_KEYS));
+        Assert.isTrue(
+                !value.getClass().isArray(),
+                () -> "%s is an array: %s, or use its ID".formatted(part.getExpressionString(), SEVERAL_KEYS));
         String text = value.toString();
         Assert.isTrue(
                 !text.startsWith(value.getClass().getName() + "@"),

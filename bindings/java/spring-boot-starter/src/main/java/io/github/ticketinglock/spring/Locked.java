@@ -47,10 +47,14 @@ import java.lang.annotation.Target;
 @Retention(RetentionPolicy.RUNTIME)
 @Target({ElementType.METHOD, ElementType.ANNOTATION_TYPE})
 public @interface Locked {
-    /** The lock name: a SpEL template over the parameters, such as <code>"account:#{#id}"</code>. */
+    /**
+     * The lock name: a SpEL template over the parameters, such as <code>"account:#{#id}"</code>. It names one lock, so
+     * a call throws {@link IllegalArgumentException} if a part is a collection, a map or an array. To lock several keys,
+     * pass them to {@link io.github.ticketinglock.TicketBroker#holdAll}.
+     */
     String value();
 
-    /** The maximum time in the queue. Default: 30 s. Not for a method that is skipped if the lock is held. */
+    /** The maximum time in the queue. Default: 60 s. Not for a method that is skipped if the lock is held. */
     String maxWait() default "";
 
     /** The lease TTL, 1 to 250 s. Default: {@code ticketing.lease}. */

@@ -32,11 +32,11 @@ import org.springframework.util.ClassUtils;
 final class LockedMethod {
     static final Logger LOGGER = System.getLogger(Locked.class.getName());
 
-    private static final Duration DEFAULT_WAIT = Duration.ofSeconds(30);
+    /** As for {@code hold}. It outlasts the lease of a holder that renews once more and then crashes. */
+    private static final Duration DEFAULT_WAIT = Duration.ofSeconds(60);
 
     private final Set<String> warnings = ConcurrentHashMap.newKeySet();
     private final Method method;
-    private final String keyPrefix;
     private final KeyTemplate template;
     private final AcquireOptions options;
     private final @Nullable Duration maxWait;
@@ -74,7 +74,6 @@ final class LockedMethod {
         }
         this.method = method;
         this.options = options;
-        keyPrefix = properties.keyPrefix();
         template = new KeyTemplate(resolver.apply(locked.value()), method);
         maxWait = skips ? null : wait;
         isScheduled = !schedules.isEmpty();
@@ -82,7 +81,7 @@ final class LockedMethod {
     }
 
     String key(@Nullable Object[] arguments) {
-        return TicketBroker.keyFor(keyPrefix + template.evaluate(arguments));
+        return TicketBroker.keyFor(template.evaluate(arguments));
     }
 
     AcquireOptions options() {

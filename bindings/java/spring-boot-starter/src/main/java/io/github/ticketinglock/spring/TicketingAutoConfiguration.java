@@ -6,15 +6,12 @@ import io.github.ticketinglock.micrometer.TicketingMetrics;
 import io.github.ticketinglock.micrometer.TicketingTracing;
 import io.micrometer.core.instrument.MeterRegistry;
 import io.micrometer.tracing.Tracer;
-import java.lang.System.Logger.Level;
 import java.time.Duration;
 import java.util.List;
-import java.util.Set;
-import java.util.stream.Stream;
 import net.javacrumbs.shedlock.core.LockProvider;
 import org.springframework.beans.factory.ObjectProvider;
 import org.springframework.beans.factory.SmartInitializingSingleton;
-import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
+import org.springframework.beans.factory.config.BeanFactoryPostProcessor;
 import org.springframework.boot.autoconfigure.AutoConfiguration;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnClass;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnMissingBean;
@@ -75,21 +72,24 @@ public final class TicketingAutoConfiguration {
         return timeout.isNegative() ? Duration.ZERO : timeout;
     }
 
-    /** The client cannot apply the prefix: its keys would differ from those of running instances and other programs. */
+    /**
+     * Ignoring this removed property would change the application's keys, so old and new instances would not exclude
+     * each other. A post-processor also runs with lazy initialization, and before any bean can take a lock.
+     */
     @Bean
-    static SmartInitializingSingleton ticketingKeyPrefixCheck(
-            TicketingProperties properties, ConfigurableListableBeanFactory beans) {
-        Set<String> adapters = Set.of("ticketingLockProvider", "ticketingLockRegistry");
-        return () -> {
-            List<String> users = Stream.of(beans.getBeanNamesForType(TicketBroker.class))
-                    .flatMap(client -> Stream.of(beans.getDependentBeans(client)))
-                    .filter(name -> !adapters.contains(name))
-                    .toList();
-            if (!properties.keyPrefix().isEmpty() && !users.isEmpty()) {
-                String message = "ticketing.key-prefix does not apply to an injected TicketBroker: use the key"
-                        + " TicketBroker.keyFor(prefix + name) to exclude a @Locked method";
-                System.getLogger(TicketingAutoConfiguration.class.getName())
-                        .log(Level.WARNING, message + " beans=" + users);
+    static BeanFactoryPostProcessor ticketingKeyPrefixCheck(Environment environment) {
+        return beans -> {
+            String prefix = Binder.get(environment)
+                    .bind("ticketing.key-prefix", String.class)
+                    .orElse("");
+            if (!prefix.isEmpty()) {
+                throw new IllegalStateException("""
+                        ticketing.key-prefix was removed, because an injected TicketBroker ignored it. \
+                        To keep the same keys, rename it to a property of your own, such as app.lock-prefix=%1$s, \
+                        and start each @Locked name with that placeholder: @Locked("${app.lock-prefix}name"). \
+                        For ShedLock and Spring Integration, define beans that pass the prefix to the constructors: \
+                        new TicketingLockProvider(broker, "%1$s", lease) and \
+                        new TicketingLockRegistry(broker, "%1$s", options)""".formatted(prefix));
             }
         };
     }
@@ -122,7 +122,7 @@ public final class TicketingAutoConfiguration {
         @Bean
         @ConditionalOnMissingBean(LockProvider.class)
         TicketingLockProvider ticketingLockProvider(TicketBroker broker, TicketingProperties properties) {
-            return new TicketingLockProvider(broker, properties.keyPrefix(), properties.lease());
+            return new TicketingLockProvider(broker, "", properties.lease());
         }
     }
 
@@ -138,7 +138,7 @@ public final class TicketingAutoConfiguration {
         @ConditionalOnMissingBean(LockRegistry.class)
         TicketingLockRegistry ticketingLockRegistry(TicketBroker broker, TicketingProperties properties) {
             AcquireOptions options = AcquireOptions.defaults().withLease(properties.lease());
-            return new TicketingLockRegistry(broker, properties.keyPrefix(), options.withKeep(properties.keep()));
+            return new TicketingLockRegistry(broker, "", options.withKeep(properties.keep()));
         }
     }
 }

@@ -39,7 +39,6 @@ import org.springframework.util.Assert;
  * @param tlsClientCert PEM file of the client certificate chain, reread on reconnect. Enables TLS.
  * @param tlsClientKey PEM file of the private key of tls-client-cert.
  * @param sslBundle Name of the SSL bundle whose trust store to use. Enables TLS.
- * @param keyPrefix Text to prepend to the lock names of Locked methods, ShedLock and Spring Integration.
  * @param lease Lease TTL, 1 to 250 seconds: the time until the lock of a crashed process is released.
  * @param keep Maximum time for which the lock of a Locked method or of Spring Integration is auto-renewed.
  */
@@ -60,7 +59,6 @@ record TicketingProperties(
         @Nullable Path tlsClientCert,
         @Nullable Path tlsClientKey,
         @Nullable String sslBundle,
-        @DefaultValue("") String keyPrefix,
 
         @DefaultValue("30s") @DurationUnit(ChronoUnit.SECONDS)
         Duration lease,

@@ -63,17 +63,16 @@ class AutoConfigurationTest {
     }
 
     @Test
-    void bothAdaptersUseThePrefixAndTheLease(TestServer server, TicketBroker other) {
-        runner(server, "ticketing.key-prefix=shop:", "ticketing.lease=200").run(context -> {
+    void bothAdaptersUseThePlainNameAndTheLease(TestServer server, TicketBroker other) {
+        runner(server, "ticketing.key-prefix=", "ticketing.lease=200").run(context -> {
             LockConfiguration job = new LockConfiguration(Instant.now(), "a job", Duration.ofHours(1), Duration.ZERO);
             SimpleLock lock = context.getBean(LockProvider.class).lock(job).orElseThrow();
-            assertThat(other.getLock(TicketBroker.keyFor("shop:a job")).tryLock())
-                    .isFalse();
+            assertThat(other.getLock(TicketBroker.keyFor("a job")).tryLock()).isFalse();
             lock.unlock();
 
             TicketingLockRegistry registry = context.getBean(TicketingLockRegistry.class);
             registry.executeLocked("b", () -> {
-                assertThat(other.getLock("shop:b").tryLock()).isFalse();
+                assertThat(other.getLock("b").tryLock()).isFalse();
                 assertThat(registry.obtain("b").ticket().remaining()).isGreaterThan(Duration.ofSeconds(60));
             });
         });
@@ -294,18 +293,23 @@ class AutoConfigurationTest {
         assertThat(wasStopped.get()).isFalse();
     }
 
-    record ClientUser(TicketBroker broker) {}
-
-    @Test
-    void aKeyPrefixThatMissesAnInjectedClientIsLogged(TestServer server) {
-        try (Warnings warnings = new Warnings()) {
-            runner(server).withBean(ClientUser.class).run(context -> {});
-            runner(server, "ticketing.key-prefix=shop:").run(context -> {});
-            assertThat(warnings.messages()).isEmpty();
-            runner(server, "ticketing.key-prefix=shop:")
-                    .withBean("orders", ClientUser.class)
-                    .run(context -> {});
-            assertThat(warnings.messages()).singleElement().asString().contains("key-prefix", "[orders]");
+    @ParameterizedTest
+    @CsvSource({"ticketing.key-prefix", "ticketing.keyPrefix", "TICKETING_KEYPREFIX", "TICKETING_KEY_PREFIX"})
+    void aKeyPrefixFailsTheStartupAndShowsHowToKeepTheKeys(String name, TestServer server, TicketBroker own) {
+        var source = new SystemEnvironmentPropertySource("test-systemEnvironment", Map.of(name, "shop:"));
+        ApplicationContextRunner runner = name.contains(".")
+                ? runner(server, name + "=shop:")
+                : runner(server)
+                        .withInitializer(
+                                it -> it.getEnvironment().getPropertySources().addFirst(source));
+        for (var each : List.of(runner, runner.withBean(TicketBroker.class, () -> own))) {
+            each.run(context -> assertThat(context)
+                    .getFailure()
+                    .hasMessageContainingAll(
+                            "ticketing.key-prefix",
+                            "@Locked(\"${app.lock-prefix}name\")",
+                            "TicketingLockProvider(broker, \"shop:\"",
+                            "TicketingLockRegistry(broker, \"shop:\""));
         }
     }
 

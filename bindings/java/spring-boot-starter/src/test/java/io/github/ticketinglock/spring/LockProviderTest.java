@@ -177,6 +177,17 @@ class LockProviderTest {
     }
 
     @Test
+    void anUnconfirmedReleaseDoesNotFailAFinishedJob(TestServer server) {
+        SimpleLock plain = provider.lock(job(LONG, ZERO)).orElseThrow();
+        SimpleLock withMinimum = new TicketingLockProvider(broker, "minimum:", LONG)
+                .lock(job(LONG, LONG))
+                .orElseThrow();
+        server.close();
+        plain.unlock();
+        withMinimum.unlock();
+    }
+
+    @Test
     void anUnansweredAcquireIsResolved(TestServer server) throws Exception {
         try (FaultyProxy proxy = new FaultyProxy(server.address());
                 TicketBroker client = TicketBroker.connect(proxy.address())) {

@@ -10,6 +10,7 @@ import io.github.ticketinglock.AcquireFuture;
 import io.github.ticketinglock.AcquireOptions;
 import io.github.ticketinglock.TicketBroker;
 import io.github.ticketinglock.TicketException;
+import io.github.ticketinglock.junit.TestServer;
 import io.github.ticketinglock.junit.TicketingExtension;
 import java.io.IOException;
 import java.time.Duration;
@@ -49,6 +50,19 @@ class LockRegistryTest {
                 .isFalse();
         registry.obtain("any name").unlock();
         broker.tryAcquire(TicketBroker.keyFor("any name"), LONG).orElseThrow().release();
+    }
+
+    @Test
+    void tryLockIgnoresTheWaitOfTheOptions(TicketBroker broker) {
+        var lock = new TicketingLockRegistry(broker, "", LONG.withWait(Duration.ofHours(1))).obtain("a");
+        assertThat(lock.tryLock()).isTrue();
+        assertThat(CompletableFuture.supplyAsync(lock::tryLock).join()).isFalse();
+        lock.unlock();
+    }
+
+    @Test
+    void anUnconfirmedReleaseDoesNotFailFinishedWork(TestServer server, TicketBroker broker) throws Exception {
+        new TicketingLockRegistry(broker, "", LONG).executeLocked("a", server::close);
     }
 
     @Test

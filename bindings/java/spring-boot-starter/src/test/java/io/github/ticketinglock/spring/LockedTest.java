@@ -15,9 +15,14 @@ import io.github.ticketinglock.junit.TicketingExtension;
 import java.io.IOException;
 import java.lang.annotation.Retention;
 import java.lang.annotation.RetentionPolicy;
+import java.nio.file.Path;
+import java.time.Duration;
+import java.util.ArrayDeque;
 import java.util.ArrayList;
 import java.util.List;
+import java.util.Map;
 import java.util.Optional;
+import java.util.Set;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CancellationException;
 import java.util.concurrent.CompletableFuture;
@@ -43,6 +48,11 @@ class LockedTest {
         @Locked(value = "${kind:order}:#{#order.id}", maxWait = "0")
         <T> T run(Order order, Callable<T> work) throws Exception {
             return work.call();
+        }
+
+        @Locked("text:#{#ids.toString()}")
+        String keyOfText(Object ids) {
+            return CurrentLock.ticket().key();
         }
 
         @Locked(value = "optional", skipIfHeld = true, limit = 2)
@@ -75,7 +85,7 @@ class LockedTest {
 
     @Test
     void theMethodOwnsTheLockOfItsArguments(TestServer server, TicketBroker other) {
-        runner(server, "ticketing.key-prefix=shop:").withBean(Service.class).run(context -> {
+        runner(server, "kind=shop:order").withBean(Service.class).run(context -> {
             Service service = context.getBean(Service.class);
             String key = TicketBroker.keyFor("shop:order:a b");
             assertThatThrownBy(() -> service.run(new Order("a b"), () -> {
@@ -92,6 +102,49 @@ class LockedTest {
             assertThatThrownBy(() -> service.run(new Order(null), () -> 1)).hasMessageContaining("#order.id is null");
             assertThatThrownBy(() -> service.run(new Order(new byte[1]), () -> 1))
                     .hasMessageContaining("use its ID");
+        });
+    }
+
+    @Test
+    void aCollectionIsRejectedUnlessItsTextIsRequested(TestServer server) {
+        runner(server).withBean(Service.class).run(context -> {
+            Service service = context.getBean(Service.class);
+            for (Object ids :
+                    List.of(List.of(1, 2), List.of(), Set.of(1), Map.of(1, 2), new ArrayDeque<>(List.of(1)))) {
+                assertThatThrownBy(() -> service.run(new Order(ids), () -> 1))
+                        .isInstanceOf(IllegalArgumentException.class)
+                        .hasMessageContainingAll("holdAll with several keys", "#{#order.id.toString()}");
+                assertThat(service.keyOfText(ids)).isEqualTo(TicketBroker.keyFor("text:" + ids));
+            }
+            // The text of an array differs between processes, so it is no remedy.
+            assertThatThrownBy(() -> service.run(new Order(new long[] {1, 2}), () -> 1))
+                    .hasMessageContaining("holdAll with several keys")
+                    .hasMessageNotContaining("toString");
+            // A path is iterable, but names one resource.
+            assertThat(service.run(new Order(Path.of("a")), CurrentLock::ticket).key())
+                    .isEqualTo("order:a");
+        });
+    }
+
+    @Test
+    void theDefaultWaitAndLeaseAreThoseOfHold(TestServer server) {
+        runner(server).run(context -> {
+            LockedMethod method = context.getBean(LockedMethods.class)
+                    .get(Service.class.getDeclaredMethod("keyOfText", Object.class));
+            assertThat(method.maxWait()).isEqualTo(Duration.ofSeconds(60));
+            assertThat(context.getBean(TicketingProperties.class).lease()).isEqualTo(Duration.ofSeconds(30));
+        });
+    }
+
+    @Test
+    void aFinishedMethodSucceedsIfItsReleaseIsUnconfirmed(TestServer server) {
+        runner(server).withBean(Service.class).run(context -> {
+            context.getBean(TicketBroker.class).waitReady(Duration.ofSeconds(60));
+            Callable<Integer> work = () -> {
+                server.close();
+                return 1;
+            };
+            assertThat(context.getBean(Service.class).run(new Order(1), work)).isOne();
         });
     }
 
