@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"sync"
 	"testing"
 
@@ -34,7 +35,13 @@ func (l *Locker) Unlock(_ context.Context, name string) error {
 	if !exists {
 		return fmt.Errorf("lock %q is not held", name)
 	}
-	return ticket.(*ticketing.Ticket).Release()
+	err := ticket.(*ticketing.Ticket).Release()
+	// The work has finished under the lock, and an error could make the caller repeat it.
+	if errors.Is(err, ticketing.ErrReleaseUnconfirmed) {
+		slog.Warn("release unconfirmed", "name", name, "error", err)
+		return nil
+	}
+	return err
 }
 
 func TestLockerExcludesGoroutines(t *testing.T) {

@@ -62,6 +62,13 @@ test('the TypeScript examples compile and run', async (t) => {
   }
 });
 
+test('the example of adopt passes a strict type check', async (t) => {
+  const directory = await project(t);
+  await writeFile(path.join(directory, 'adopt.mts'), examples('bindings/node/reference.md', 'js').find((source) => source.includes('.adopt(')));
+  const options = ['--strict', '--noEmit', '--module', 'nodenext', '--target', 'esnext', '--types', 'node'];
+  execFileSync(process.execPath, [tsc, ...options, 'adopt.mts'], { cwd: directory, stdio: 'inherit' });
+});
+
 test('the adapter of the migration page locks, unlocks and reports a loss', async (t) => {
   const file = path.join(await project(t), 'lock.mjs');
   await writeFile(file, examples('docs/sdks/migration.md', 'js').find((source) => source.includes('function lock(')));

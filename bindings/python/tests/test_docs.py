@@ -4,10 +4,11 @@ import doctest
 import importlib
 import pkgutil
 import re
+from typing import Any
 
 import pytest
 import ticketing
-from support import BIN, Server, blocks, python, stdout_of
+from support import BIN, Server, block, blocks, python, stdout_of
 from ticketing import fencing
 
 PAGES = [
@@ -38,6 +39,30 @@ def test_every_page_has_python() -> None:
 @pytest.mark.parametrize("snippet", SNIPPETS)
 def test_snippet_runs(server: Server, snippet: str) -> None:
     stdout_of(python(re.sub(r"[\w.-]+:[56]225", server.address, snippet), TICKETING_SERVERS=server.address))
+
+
+@pytest.mark.parametrize("state", ["detached", "released"])
+def test_worker_of_the_reference_can_be_retried(server: Server, broker: ticketing.TicketBroker, state: str) -> None:
+    page: dict[str, Any] = {}
+    exec(block("bindings/python/reference.md", "python", ".adopt_sync(").replace("127.0.0.1:5225", server.address), page)
+    shipments: list[int] = []
+
+    def carrier(order: int, token: int) -> None:
+        assert broker.status_sync(f"order:{order}").holders == 1
+        shipments.append(token)
+        if len(shipments) == 1:
+            raise OSError("the carrier is unavailable")
+
+    page["send_to_carrier"] = carrier
+    grant = broker.acquire_sync("order:8").detach()
+    if state == "released":
+        broker.release_sync(grant.key, grant.token)
+    with pytest.raises(OSError, match="carrier"):
+        page["ship"](broker, 8, grant.to_dict())
+    # The retry, and a duplicate of it.
+    for _ in range(2):
+        page["ship"](broker, 8, grant.to_dict())
+    assert len(shipments) == 2 and grant.token < shipments[0] < shipments[1]
 
 
 # The tooz driver has no examples, and importing it loads eventlet.

@@ -108,6 +108,17 @@ def test_transaction_holds_its_locks_until_the_commit_or_rollback(server: Server
     assert stdout_of(done) == "committed 1\nended 0\nended 0\n"
 
 
+def test_adapters_succeed_if_their_release_is_unconfirmed(proxy: Proxy) -> None:
+    with ticketing.connect(proxy.address) as broker:
+        with snippet("acquire").DistributedLock(broker, "a"):
+            proxy.drops_responses = True
+        proxy.cut()
+        page = snippet("lock_until_commit")
+        with mock.patch.object(page, "transaction"), page.atomic_with_locks():
+            page.lock_until_commit(broker, "b", wait=TIMEOUT)
+            proxy.drops_responses = True
+
+
 def test_mixed_keys_are_locked_in_order_and_all_or_nothing(server: Server, broker: TicketBroker) -> None:
     hold = snippet("hold_mixed").hold_mixed
     with hold(broker, ["d", "b"], ["c", "d"]) as tickets, hold(broker, [], ["c"], wait=0):
