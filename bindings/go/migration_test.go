@@ -86,6 +86,15 @@ func TestLockerReportsALossToItsHolder(t *testing.T) {
 	expect(t, locker.Unlock(ctx, "key"), nil)
 }
 
+func TestLockerSucceedsIfItsReleaseIsUnconfirmed(t *testing.T) {
+	t.Parallel()
+	server := ticketingtest.Start(t)
+	locker := &Locker{Broker: server.Connect(t)}
+	expect(t, locker.Lock(t.Context(), "key"), nil)
+	server.Stop()
+	expect(t, locker.Unlock(t.Context(), "key"), nil)
+}
+
 // LockAs waits for the lock until ctx is done, and then renews it until unlock is called.
 func LockAs(ctx context.Context, broker *ticketing.Broker, key, owner string) (_ *ticketing.Ticket, unlock func() error, _ error) {
 	campaign, cancel := context.WithCancel(context.WithoutCancel(ctx))

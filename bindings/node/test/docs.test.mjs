@@ -9,7 +9,7 @@ import path from 'node:path';
 import { test } from 'node:test';
 import { pathToFileURL } from 'node:url';
 
-import { Process, project, repository, start, startServer, tsc } from './support.mjs';
+import { Process, connect, project, repository, start, startServer, tsc } from './support.mjs';
 
 const require = createRequire(import.meta.url);
 
@@ -84,6 +84,12 @@ test('the adapter of the migration page locks, unlocks and reports a loss', asyn
   await assert.rejects(unlockNext(), { code: 'not_held' });
   await broker.close();
   await assert.rejects(lock(broker, 'Acme Inc', 0), { code: 'closed' });
+
+  // An unconfirmed release must not fail finished work.
+  const server = await startServer(t);
+  const unlockInOutage = await lock(connect(t, server.addr), 'Acme Inc');
+  await server.stop();
+  await unlockInOutage();
 });
 
 test('docs/concepts/fencing.md contains the error names', () => {

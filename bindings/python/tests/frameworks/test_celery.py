@@ -1,7 +1,6 @@
 """Task locks."""
 
 import contextlib
-import enum
 import ipaddress
 import re
 from collections import UserString, deque
@@ -76,7 +75,9 @@ def test_countdown_is_random_and_does_not_grow(broker: TicketBroker, options: di
     with broker.hold("key"), Celery(broker="memory://") as app:
         decorate: Any = locked(broker, "key", **options)
         task = app.task(shared=False, max_retries=0)(decorate(job))
-        deliver, sent, countdowns = build_tracer(task.name, task, app=app), {"headers": {}, "retries": 0}, []
+        deliver = build_tracer(task.name, task, app=app)
+        sent: dict[str, Any] = {"headers": {}, "retries": 0}
+        countdowns: list[float] = []
         for _ in range(60):
             sent = deliver("id", (), {}, {"id": "id", "retries": sent["retries"], **sent["headers"]}).info.retval.sig.options
             countdowns.append(sent["countdown"])
@@ -443,7 +444,7 @@ def test_key_with_a_collection_is_rejected_unless_it_is_converted(broker: Ticket
 
 
 @pytest.mark.parametrize(
-    "value", ["ab", b"ab", lazystr("ab"), UserString("ab"), enum.Flag("Access", "READ")(1), ipaddress.ip_network("::/0")]
+    "value", ["ab", b"ab", lazystr("ab"), UserString("ab"), re.IGNORECASE, ipaddress.ip_network("::/0")]
 )
 def test_key_accepts_an_iterable_scalar(broker: TicketBroker, value: object) -> None:
     assert not locked(broker, "{value}")(lambda value: is_free(broker, f"{value}"))(value)
