@@ -55,14 +55,14 @@ export class TicketBroker {
     /**
      * Starts an unscoped hold, for code that locks and unlocks separately. The lock is acquired and renewed as for a
      * callback, until `Ticket.release` or the end of an `await using` scope. Both reject with `TicketNotHeld` if the lock
-     * was lost. Stop the work when `Ticket.signal` aborts.
+     * was lost, and `release` also if it gets no response. Stop the work when `Ticket.signal` aborts.
      *
      * ```js
      * const ticket = await broker.hold('seat:12');
      * try {
      *   // … write to the database, with ticket.token …
      * } finally {
-     *   await ticket.release();
+     *   await ticket[Symbol.asyncDispose]();
      * }
      * ```
      *
@@ -504,8 +504,9 @@ export class Ticket {
      * If the release fails for multiple locks, the error describes one and lists the rest in `others`. All unlisted locks
      * were released.
      *
-     * The release of an unscoped hold ends its block: it rejects with `TicketNotHeld` and a `reason` after any loss, and
-     * only warns if no response arrived. It does not abort `signal`; to stop work that is still running, call `stepDown` first.
+     * The release of an unscoped hold ends its block: it rejects with `TicketNotHeld` and a `reason` after any loss. It does
+     * not abort `signal`; to stop work that is still running, call `stepDown` first. `TicketReleaseUnconfirmed` does not undo
+     * the work, so never repeat work because of it. `await using` only warns in that case.
      *
      * A second release rejects with `TicketNotHeld`.
      */
@@ -770,8 +771,9 @@ export class Tickets {
      * If the release fails for multiple locks, the error describes one and lists the rest in `others`. All unlisted locks
      * were released.
      *
-     * The release of an unscoped hold ends its block: it rejects with `TicketNotHeld` and a `reason` after any loss, and
-     * only warns if no response arrived. It does not abort `signal`; to stop work that is still running, call `stepDown` first.
+     * The release of an unscoped hold ends its block: it rejects with `TicketNotHeld` and a `reason` after any loss. It does
+     * not abort `signal`; to stop work that is still running, call `stepDown` first. `TicketReleaseUnconfirmed` does not undo
+     * the work, so never repeat work because of it. `await using` only warns in that case.
      *
      * A second release rejects with `TicketNotHeld`.
      */

@@ -7,8 +7,9 @@ from datetime import timedelta
 from os import PathLike
 from typing import Any, Final, SupportsFloat, SupportsIndex, final
 
-__all__ = ["VERSION", "Call", "Candidate", "Client", "Fence", "Handle", "LocalServer", "LogQueue", "Queue", "Request", "Subscription", "Unresolved", "WatchState", "check_acquire", "check_min_hold", "fork_generation", "format_grant", "install_fork_gate", "key_for", "kinds", "parse_grant", "register_error", "set_python_forking", "to_secs"]
+__all__ = ["MAX_KEY_LIST", "VERSION", "Call", "Candidate", "Client", "Fence", "Handle", "LocalServer", "LogQueue", "Queue", "Request", "Subscription", "Unresolved", "WatchState", "check_acquire", "check_min_hold", "fork_generation", "format_grant", "install_fork_gate", "key_for", "kinds", "parse_grant", "register_error", "set_python_forking", "to_secs"]
 
+MAX_KEY_LIST: Final[int]
 VERSION: Final[str]
 
 @final
