@@ -11,7 +11,7 @@ import (
 // Acquire returns a lock with a fixed lease, and reports an acquire that gets no response as [ErrIndeterminate].
 // Prefer [Broker.Hold], or pass [AsHold] to lock and unlock separately.
 //
-// A fixed lease expires under work that outlasts it, so the call has no default. Without [Lease], [Keep] or AsHold,
+// A fixed lease expires under work that outlasts it, so the call has no default. Without [Lease], a positive [Keep] or AsHold,
 // it fails with [ErrInvalidInput].
 //
 // It waits in the key's FIFO queue. Release the lock with [Ticket.Release].
@@ -71,8 +71,8 @@ func (b *Broker) newAcquisition(parent context.Context, request *native.Request,
 	if a.err != nil {
 		return nil, a.err
 	}
-	if !a.isHold && !request.Op.IsElection() && a.options["lease"] == nil && a.options["keep"] == nil {
-		return nil, invalid("the lock needs a lifetime: use Hold, or pass AsHold to renew it until Release, " +
+	if !a.isHold && !request.Op.IsElection() && a.options["lease"] == nil && a.keep == 0 {
+		return nil, invalid("the lock needs a lifetime: use Hold, or pass AsHold to renew it until Exit, " +
 			"Keep to renew it for a limited time, or Lease to let it expire")
 	}
 	if a.isSecondName && a.options["lease"] != nil {

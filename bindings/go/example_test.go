@@ -61,7 +61,7 @@ func ExampleAsHold() {
 		log.Fatal(err)
 	}
 	// … work with ticket.Context(). Later, in any goroutine:
-	if err := ticket.Release(); err != nil {
+	if err := ticket.Exit(); err != nil {
 		log.Fatal("the lock was lost: ", err)
 	}
 	// Output:
@@ -75,7 +75,7 @@ func ExampleTicket_Context() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer ticket.Release()
+	defer ticket.Exit()
 
 	<-ticket.Context().Done()
 	if loss, ok := errors.AsType[*ticketing.Error](context.Cause(ticket.Context())); ok {
@@ -113,7 +113,7 @@ func ExampleBroker_AcquireAll() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer tickets.Release()
+	defer tickets.Exit()
 	for _, grant := range tickets.Grants() {
 		fmt.Println("fence", grant.Key) // with grant.Token
 	}
@@ -132,7 +132,7 @@ func ExampleDeadline() {
 		log.Fatal(err) // ErrTimeout if an account stayed busy. There is nothing to release.
 	}
 	// … work with tickets.Context() …
-	if err := tickets.Release(); err != nil {
+	if err := tickets.Exit(); err != nil {
 		log.Fatal("a lock was lost: ", err)
 	}
 	// Output:

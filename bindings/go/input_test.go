@@ -86,6 +86,7 @@ func TestInvalidArguments(t *testing.T) {
 		{errorOf(broker.Acquire(ctx, "key", ticketing.MinRemaining(-1), longLease)), "MinRemaining"},
 		{errorOf(broker.Acquire(ctx, "key", ticketing.MinRemaining(time.Hour), longLease)), "MinRemaining"},
 		{errorOf(broker.Acquire(ctx, "key")), "AsHold"},
+		{errorOf(broker.Acquire(ctx, "key", ticketing.Keep(0))), "AsHold"},
 		{errorOf(broker.TryAcquire(ctx, "key", ticketing.Shared())), "AsHold"},
 		{errorOf(broker.AcquireAll(ctx, []string{"key"}, longWait)), "AsHold"},
 		{errorOf(broker.Enqueue(ctx, "key", ticketing.HoldAtLeast(time.Minute))), "AsHold"},

@@ -242,7 +242,7 @@ class Bridge {
     // A block that awaits a promise that can never settle is unreachable, although its timers and listeners still run.
     if (handle.scope) return;
     const isHold = this.core.collect(handle.number);
-    const cause = 'its ticket was garbage-collected without a release. Call `release()` on every path, or pass a callback to `hold`';
+    const cause = 'its ticket was garbage-collected without a release. Use `await using`, or pass a callback to `hold`';
     const hint = 'Use the option `deadline` instead of `Promise.race`, and an array of keys instead of `Promise.all`';
     if (isHold) warn('TICKETING_HOLD_LEAKED', `${handle.name} is still being renewed, but ${cause}. ${hint}`);
     else warn('TICKETING_TICKET_DROPPED', `${handle.name} is left to expire, because ${cause}`);

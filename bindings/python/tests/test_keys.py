@@ -75,7 +75,7 @@ async def test_the_cancellation_of_a_large_set_names_only_its_first_keys(broker:
 @pytest.mark.parametrize("call", ["hold", "try_hold", "lock", "acquire_all_sync"])
 def test_an_endless_iterator_of_keys_is_rejected(broker: ticketing.TicketBroker, call: str) -> None:
     numbers = itertools.count()
-    with pytest.raises(ticketing.TicketInvalidInput, match="more than 4096"):
+    with pytest.raises(ticketing.TicketInvalidInput, match="invalid keys"):
         with getattr(broker, call)(f"k{number}" for number in numbers):
             pass
     assert next(numbers) == 4097

@@ -33,7 +33,7 @@ use crate::types::loss_reason::LossReason;
 ///     () = write_report(guard.token()) => println!("done"),
 ///     _ = kept.lost() => println!("stopped: the lease is about to expire"),
 /// }
-/// guard.release().await?;
+/// guard.exit().await?;
 /// # Ok::<(), ticketing::TicketError>(())
 /// # })?;
 /// # Ok::<(), Box<dyn std::error::Error>>(())

@@ -60,7 +60,7 @@ impl Lease {
 
     /// Renews a lock whose expiry this client does not know, for at least `lease_secs`. The server reports the expiry
     /// only when it extends the lease, which may already be longer, so the requested time doubles until it does.
-    /// The caller holds a permit, which can cover several locks.
+    /// No quota applies, because one call can cover many locks.
     pub(crate) async fn renew_detached(&self, mut lease_secs: u8) -> Result<(), TicketError> {
         loop {
             match self.renew_unbounded(lease_secs).await {

@@ -141,7 +141,7 @@ impl Adoption {
         tickets.into_iter().collect()
     }
 
-    /// Repeats the request until it is answered. If it has taken effect, no other request can obtain its token, so
+    /// Repeats the request until it gets a response. If it has taken effect, no other request can obtain its token, so
     /// giving up earlier would leave the key locked for the rest of the lease.
     async fn take_over(&self, grant: &PortableGrant) -> Result<Adopted, TicketError> {
         let (shared, key) = (&self.broker_ref.0, Arc::<str>::from(grant.key.as_str()));

@@ -2,7 +2,6 @@
 
 use std::borrow::Cow;
 use std::future::ready;
-use std::sync::Arc;
 
 use futures_util::future::{Either, FutureExt as _, join_all};
 use tracing::Instrument as _;
@@ -10,7 +9,7 @@ use tracing::Instrument as _;
 use crate::lease::holder::{Holder, Lease};
 use crate::lock::release::ExplicitRelease;
 use crate::operation::error::{Cause, TicketError};
-use crate::state::acquisition::Lock;
+use crate::state::acquisition::{BackgroundEnd, Lock};
 use crate::state::lifecycle::{
     CONFIRMATION_SECS, EndKind, EndStep, Lifecycle, Moment, NotEnded, ReleaseStep,
 };
@@ -45,8 +44,8 @@ impl Holder {
             }
             let results = self.confirm_each().await;
             // The other work may have released the locks meanwhile, which can be the reason for an `N`.
-            let has_ended = !self.acquisition.read(Lifecycle::is_active);
-            if has_ended && results.iter().any(|result| matches!(result, Err(Cause::NotHeld))) {
+            let is_ending = !self.acquisition.read(Lifecycle::is_active);
+            if is_ending && results.iter().any(|result| matches!(result, Err(Cause::NotHeld))) {
                 return self.final_outcome().await;
             }
             outcome(self.failures(results), Some(log_unconfirmed))
@@ -126,7 +125,7 @@ impl Holder {
     }
 
     fn release_in_background(&self, lock: &Lock) {
-        self.shared.quotas.release_in_background(lock.clone(), Some(Arc::clone(&self.acquisition)));
+        self.shared.quotas.release_in_background(lock.clone(), Some(BackgroundEnd::new(&self.acquisition)));
     }
 }
 
@@ -237,14 +236,7 @@ impl Drop for PendingEnd<'_> {
                 }
             }
         }
-        let outcome = holder.acquisition.update(|lifecycle| {
-            lifecycle.finish();
-            lifecycle.outcome().filter(|loss| loss.reason == LossReason::NotHeld)
-        });
-        // Only now, so that one line names all locks of a set.
-        if let Some(lock) = outcome.and_then(|loss| holder.acquisition.locks.get(loss.lock?)) {
-            holder.acquisition.log_revealed_loss(lock.token);
-        }
+        holder.acquisition.update(Lifecycle::finish);
         holder.shared.quotas.remove(QuotaClass::Ending);
     }
 }

@@ -11,6 +11,7 @@ use crate::lease::holder::{Holder, Lease};
 use crate::lock::end::PendingEnd;
 use crate::lock::release::ReleaseJob;
 use crate::operation::error::{Cause, TicketError};
+use crate::state::acquisition::BackgroundEnd;
 use crate::state::lifecycle::{Lifecycle, ReleaseStep};
 use crate::state::quota::{Permit, QuotaClass, Release};
 
@@ -27,17 +28,19 @@ impl Lease {
     ) -> impl Future<Output = Result<(), TicketError>> {
         let (sender, outcome) = oneshot::channel();
         let (lease, request) = (self.clone(), self.request_deferral(at));
+        let end = BackgroundEnd::new(&self.holder.acquisition);
         self.holder.shared.spawn(async move {
             let result = request.await;
             if result.as_ref().is_err_and(TicketError::is_release_unconfirmed) {
                 lease.clone().repeat_in_background(at);
             }
-            match sender.send(result) {
-                Err(Err(error)) if error.is_not_held() => {
-                    lease.holder.acquisition.log_revealed_loss(lease.lock().token);
-                }
-                Err(unreported) => log_failure(unreported),
-                Ok(()) => {}
+            if result.as_ref().is_err_and(TicketError::is_not_held) {
+                end.reveal_loss(lease.lock().token);
+            }
+            // First, so that a caller that receives the result finds the outcome final.
+            drop(end);
+            if let Err(unreported) = sender.send(result) {
+                log_failure(unreported);
             }
             drop(permit);
         });

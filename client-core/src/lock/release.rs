@@ -18,7 +18,7 @@ use crate::lock::orphan::resolve;
 use crate::operation::error::{Cause, TicketError};
 use crate::operation::retry::Retry;
 use crate::session::Kind;
-use crate::state::acquisition::{Acquisition, Lock};
+use crate::state::acquisition::{Acquisition, BackgroundEnd, Lock};
 use crate::state::quota::{Background, Compensation, Permit, RELEASE_TIMEOUT, Release};
 
 /// Maximum number of background releases in flight.
@@ -28,19 +28,18 @@ const MAX_BACKGROUND_RELEASES: usize = 512;
 pub(crate) struct ReleaseJob {
     token: u64,
     deferred_to: Option<u64>,
-    /// See [`Release::acquisition`].
-    acquisition: Option<Arc<Acquisition>>,
+    end: Option<BackgroundEnd>,
     retry: Retry,
 }
 
 impl ReleaseJob {
     pub(super) fn new(shared: &Arc<Shared>, release: Release) -> Self {
-        let Release { lock: Lock { key, token }, deferred_to, acquisition, permit, until } = release;
+        let Release { lock: Lock { key, token }, deferred_to, end, permit, until } = release;
         let kind = match deferred_to {
             None => Kind::Release { token },
             Some(release_at) => Kind::DeferRelease { token, release_at },
         };
-        Self { token, deferred_to, acquisition, retry: Retry::new(shared, key, kind, permit, until) }
+        Self { token, deferred_to, end, retry: Retry::new(shared, key, kind, permit, until) }
     }
 
     /// The rest of the minimum hold.
@@ -85,14 +84,14 @@ impl Future for ReleaseJob {
 /// A release that a caller awaits. If dropped before completion, it continues in the background.
 pub(crate) struct ExplicitRelease<'a> {
     job: Option<ReleaseJob>,
-    /// See [`Release::acquisition`]. Borrowed, because only a release that is dropped needs it.
+    /// The locks that receive the outcome if the release continues in the background.
     pub(super) acquisition: Option<&'a Arc<Acquisition>>,
 }
 
 impl ExplicitRelease<'_> {
     pub(crate) fn new(shared: &Arc<Shared>, permit: Permit, lock: Lock, now: u64) -> Self {
         let until = now.saturating_add(RELEASE_TIMEOUT);
-        let release = Release { lock, deferred_to: None, acquisition: None, permit, until };
+        let release = Release { lock, deferred_to: None, end: None, permit, until };
         Self { job: Some(ReleaseJob::new(shared, release)), acquisition: None }
     }
 }
@@ -111,7 +110,7 @@ impl Future for ExplicitRelease<'_> {
 impl Drop for ExplicitRelease<'_> {
     fn drop(&mut self) {
         if let Some(mut job) = self.job.take() {
-            job.acquisition = self.acquisition.cloned();
+            job.end = self.acquisition.map(BackgroundEnd::new);
             job.retry.move_to_another_task();
             let quotas = Arc::clone(&job.retry.shared.quotas);
             let lock = Lock { key: Arc::clone(&job.retry.key), token: job.token };
@@ -145,7 +144,7 @@ pub(crate) async fn compensate(shared: Arc<Shared>, mut queue: mpsc::UnboundedRe
 
 async fn in_background(mut job: ReleaseJob) {
     if let Err(error) = (&mut job).await {
-        job.acquisition.filter(|_| error.is_not_held()).inspect(|it| it.log_revealed_loss(job.token));
+        job.end.filter(|_| error.is_not_held()).inspect(|end| end.reveal_loss(job.token));
         log_failed_release(&error);
     }
 }

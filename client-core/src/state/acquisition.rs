@@ -98,7 +98,9 @@ impl Acquisition {
         if state.lifecycle.progress() != before {
             // A loss without a lock is the decision of the holder or of a close, which report it themselves.
             let loss = state.lifecycle.loss().filter(|loss| loss.lock.is_some());
-            let to_log = loss.filter(|_| had_block && !std::mem::replace(&mut state.is_loss_logged, true));
+            // A block that has failed, or whose release runs in the background, does not report what its end reveals.
+            let to_log = loss.filter(|_| had_block).or_else(|| state.lifecycle.not_held_at_end());
+            let to_log = to_log.filter(|_| !std::mem::replace(&mut state.is_loss_logged, true));
             let deferred = state.deferred.take();
             drop(state);
             if let Some(loss) = loss {
@@ -128,18 +130,6 @@ impl Acquisition {
             return reason.into();
         }
         LossCause { reason, connection_error: self.connection_error.get_or_init(connection_error).clone() }
-    }
-
-    /// Logs a loss that the end of a block has revealed, unless one is already logged. The caller does not learn of it
-    /// if the block has failed with its own error, or if the release runs in the background.
-    pub(crate) fn log_revealed_loss(&self, token: u64) {
-        let lock = self.locks.iter().position(|lock| lock.token == token);
-        let mut state = self.state.lock();
-        let loss = lock.and_then(|lock| state.lifecycle.loss_of_block(lock));
-        if let Some(loss) = loss.filter(|_| !std::mem::replace(&mut state.is_loss_logged, true)) {
-            drop(state);
-            self.log_loss(loss);
-        }
     }
 
     /// The end of a block also reports its loss, but the process may be killed before then. This writes a single line
@@ -204,6 +194,29 @@ impl Acquisition {
             self.read(expired).into_iter().for_each(|reason| recorder.lost(reason));
             recorder.end();
         }
+    }
+}
+
+/// The release of one lock, which no caller may be awaiting. The outcome of the locks is not final until it is dropped.
+pub(crate) struct BackgroundEnd(Arc<Acquisition>);
+
+impl BackgroundEnd {
+    pub(crate) fn new(acquisition: &Arc<Acquisition>) -> Self {
+        acquisition.update(Lifecycle::start_background_release);
+        Self(Arc::clone(acquisition))
+    }
+
+    /// The release has found the lock with this token not held.
+    pub(crate) fn reveal_loss(&self, token: u64) {
+        if let Some(lock) = self.0.locks.iter().position(|lock| lock.token == token) {
+            self.0.update(|lifecycle| lifecycle.reveal_loss(lock));
+        }
+    }
+}
+
+impl Drop for BackgroundEnd {
+    fn drop(&mut self) {
+        self.0.update(Lifecycle::finish);
     }
 }
 

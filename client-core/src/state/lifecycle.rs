@@ -69,6 +69,8 @@ pub(crate) struct Lifecycle {
     given_up: Option<LossReason>,
     /// Whether the client's shutdown has released the locks, or has stopped waiting for their block.
     is_taken_by_close: bool,
+    /// How many more calls of [`finish`](Self::finish) the outcome waits for.
+    background_releases: u16,
 }
 
 /// What the acquire has fixed.
@@ -622,17 +624,24 @@ impl Lifecycle {
         }
     }
 
-    /// The loss that a response `N` at the end means. `None` if no block has relied on the lock.
-    pub(crate) fn loss_of_block(&self, lock: usize) -> Option<Loss> {
-        let has_run = |end: End| end.is_block && end.kind != EndKind::Abandon;
-        self.end_record().is_some_and(has_run).then(|| self.new_loss(LossReason::NotHeld, Some(lock)))
+    /// A release continues without a caller. It can still reveal a loss, so it calls [`finish`](Self::finish) too.
+    pub(crate) const fn start_background_release(&mut self) {
+        self.background_releases += 1;
     }
 
-    /// Makes the outcome final.
+    /// The last call makes the outcome final.
     pub(crate) const fn finish(&mut self) {
-        if let LockStage::Ending(end) = self.stage {
+        if let Some(others) = self.background_releases.checked_sub(1) {
+            self.background_releases = others;
+        } else if let LockStage::Ending(end) = self.stage {
             self.stage = LockStage::Ended(end);
         }
+    }
+
+    /// The final outcome of a block, if the server has reported a lock as not held.
+    pub(crate) fn not_held_at_end(&self) -> Option<Loss> {
+        let LockStage::Ended(End { kind, is_block: true, outcome }) = self.stage else { return None };
+        outcome.filter(|loss| loss.reason == LossReason::NotHeld && kind != EndKind::Abandon)
     }
 
     /// The loss for which the end has failed so far.

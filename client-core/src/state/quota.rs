@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use tokio::sync::mpsc;
 
-use crate::state::acquisition::{Acquisition, Lock};
+use crate::state::acquisition::{BackgroundEnd, Lock};
 pub(crate) use crate::state::lifecycle::RELEASE_TIMEOUT;
 
 /// Maximum number of dropped tickets awaiting release and, separately, of cleanups.
@@ -26,7 +26,7 @@ pub(crate) enum QuotaClass {
     Late,
     Release,
     Renewal,
-    /// An adoption, which lasts until it is answered. A set counts once.
+    /// An adoption, which lasts until it gets a response. A set counts once.
     Adoption,
     /// The request of an adoption for one key. The adoptions and their key limit bound these.
     AdoptedKey,
@@ -58,8 +58,8 @@ pub(crate) struct Release {
     pub(crate) lock: Lock,
     /// The end of the minimum hold, at which the server is to release the lock.
     pub(crate) deferred_to: Option<u64>,
-    /// The locks that the release ends, if a block may have relied on them.
-    pub(crate) acquisition: Option<Arc<Acquisition>>,
+    /// Receives the outcome, if the release ends a ticket.
+    pub(crate) end: Option<BackgroundEnd>,
     pub(crate) permit: Permit,
     pub(crate) until: u64,
 }
@@ -86,7 +86,7 @@ pub(crate) type Background = Pin<Box<dyn Future<Output = ()> + Send>>;
 impl Release {
     pub(crate) fn new(permit: Permit, lock: Lock) -> Self {
         let until = (permit.quotas.now)().saturating_add(RELEASE_TIMEOUT);
-        Self { lock, deferred_to: None, acquisition: None, permit, until }
+        Self { lock, deferred_to: None, end: None, permit, until }
     }
 }
 
@@ -147,10 +147,10 @@ impl Quotas {
         &self.pending[class as usize]
     }
 
-    /// Releases a lock whose outcome no caller awaits. See [`Release::acquisition`].
-    pub(crate) fn release_in_background(self: &Arc<Self>, lock: Lock, acquisition: Option<Arc<Acquisition>>) {
+    /// Releases a lock whose outcome no caller awaits.
+    pub(crate) fn release_in_background(self: &Arc<Self>, lock: Lock, end: Option<BackgroundEnd>) {
         if let Some(permit) = self.admit_dropped(&lock) {
-            self.compensate(Compensation::New(Release { acquisition, ..Release::new(permit, lock) }));
+            self.compensate(Compensation::New(Release { end, ..Release::new(permit, lock) }));
         }
     }
 

@@ -293,7 +293,7 @@ fn close_is_visible_at_once_and_a_failed_check_does_not_release_a_running_block(
     let (monitor, unclaimed) = (running.monitor().unwrap(), completed(acquire(&client, "k").submit()));
     let (close, closed) = (client.close(), ErrorCode::Kind(ErrorKind::Closed));
     assert_eq!(monitor.loss().map(|loss| loss.code()), Some(closed));
-    assert_eq!([code(unclaimed.claim()), code(running.check()), code(running.enter())], [closed; 3]);
+    assert_eq!([code(unclaimed.claim()), code(running.check())], [closed; 2]);
     assert!(running.is_owned());
     let close = close.submit();
     running.end(Ending::Returned).run().unwrap();

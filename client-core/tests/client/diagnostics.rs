@@ -100,11 +100,7 @@ async fn the_loss_of_a_block_that_never_polls_is_logged_once_when_it_is_declared
 async fn a_loss_that_only_the_end_of_a_block_reveals_is_logged_once() {
     let (log, _capture) = capture_warnings();
     // The end is awaited, cancelled while its requests are in flight, or never started.
-    for (is_polled, is_awaited, expected) in [
-        (true, true, r#""b" 8 "not_held" "c""#),
-        (true, false, r#""b" 8 "not_held""#),
-        (false, false, r#""b" 8 "not_held""#),
-    ] {
+    for (is_polled, is_awaited) in [(true, true), (true, false), (false, false)] {
         for min_hold in [0, 20] {
             let server = Scripted::listen();
             let broker = connect([&server.address, UNREACHABLE]);
@@ -129,7 +125,7 @@ async fn a_loss_that_only_the_end_of_a_block_reveals_is_logged_once() {
             }
             sleep(secs(5)).await;
             assert!(end.is_none_or(|end| end.is_finished()));
-            assert_eq!(losses(&log), [expected], "{is_polled} {is_awaited} {min_hold}");
+            assert_eq!(losses(&log), [r#""b" 8 "not_held" "c""#], "{is_polled} {is_awaited} {min_hold}");
         }
     }
 }

@@ -90,14 +90,15 @@ async fn a_guard_whose_block_is_still_in_use_does_not_report_a_release() {
 
 #[tokio::test(start_paused = true)]
 async fn the_release_decides_the_outcome_of_a_scope_whose_confirmation_it_has_overtaken() {
-    for is_lost in [false, true] {
+    for (is_lost, is_awaited) in [(false, true), (true, true), (false, false), (true, false)] {
         for release_is_answered_first in [false, true] {
             let (_client, mut peer, handle) = holding(true, 0.0).await;
             handle.enter().unwrap();
             handle.enter().unwrap();
             let first = error(handle.end(Ending::Returned));
             assert!(matches!(peer.next().await, Request::Renew { token: 7, .. }));
-            let last = error(handle.end(Ending::Returned));
+            // Dropping the request continues the release in the background.
+            let last = is_awaited.then_some(handle.end(Ending::Returned)).map(error);
             // The server receives the release first if the two requests have taken different connections.
             assert_eq!(peer.next_release().await, 7);
             for is_release in [release_is_answered_first, !release_is_answered_first] {
@@ -109,7 +110,10 @@ async fn the_release_decides_the_outcome_of_a_scope_whose_confirmation_it_has_ov
                 sleep(millis(1)).await;
             }
             let expected = is_lost.then_some(ErrorCode::Kind(ErrorKind::NotHeld));
-            assert_eq!((first.await, last.await), (expected, expected), "{release_is_answered_first}");
+            assert_eq!(first.await, expected, "{is_awaited} {release_is_answered_first}");
+            if let Some(last) = last {
+                assert_eq!(last.await, expected);
+            }
         }
     }
 }

@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	ticketing "github.com/ticketing-lock/ticketing/bindings/go"
@@ -80,6 +81,7 @@ type state struct {
 	err     *ticketing.Error
 	exit    func() error
 	fail    func() error
+	failed  *atomic.Bool // whether the block has returned an error
 	watch   *watch
 	elector *ticketing.Elector
 	terms   chan term
@@ -163,14 +165,15 @@ func (s *session) start(c call, reply func(outcome)) {
 		c.Key = string(bytes)
 	}
 	ctx, cancel := context.WithCancel(s.ctx)
-	s.states[c.ID] = &state{cancel: cancel}
+	s.states[c.ID] = &state{cancel: cancel, failed: new(atomic.Bool)}
 	started := make(chan struct{})
 	t := task{c, waitingContext{ctx, sync.OnceFunc(func() { close(started) })}, s.ctx, s.brokers[c.Broker], s.states[c.ID]}
 	var of state
 	if earlier := s.states[c.Of]; earlier != nil {
 		earlier.Lock()
 		of.cancel, of.waiter, of.held, of.err, of.exit = earlier.cancel, earlier.waiter, earlier.held, earlier.err, earlier.exit
-		of.watch, of.elector, of.terms, of.endTerm, of.fail = earlier.watch, earlier.elector, earlier.terms, earlier.endTerm, earlier.fail
+		of.watch, of.elector, of.terms, of.endTerm = earlier.watch, earlier.elector, earlier.terms, earlier.endTerm
+		of.fail, of.failed = earlier.fail, earlier.failed
 		earlier.Unlock()
 	}
 	go func() {
@@ -300,6 +303,10 @@ func (t task) run(of *state) outcome {
 		<-signal().Done()
 		if loss, ok := errors.AsType[*ticketing.Error](context.Cause(signal())); ok {
 			return outcome{"kind": "lost", "reason": loss.LossReason}
+		}
+		if of.failed.Load() {
+			// A context has the same cause for the stop request of a failed block and for a release.
+			return outcome{"kind": "lost", "reason": "closed"}
 		}
 		return outcome{"kind": "ended"}
 	case "connections":
@@ -439,7 +446,7 @@ func (t task) enter(options []ticketing.AcquireOption) (held, error) {
 		}
 	}
 	t.state.exit = func() error { stop(); return <-ended }
-	t.state.fail = func() error { failure <- errBlock; return <-ended }
+	t.state.fail = func() error { t.state.failed.Store(true); failure <- errBlock; return <-ended }
 	go func() {
 		workWithOne := func(_ context.Context, lock *ticketing.Ticket) error { return work(lock) }
 		do, tryDo, doAll := t.broker.Hold, t.broker.TryHold, t.broker.HoldAll

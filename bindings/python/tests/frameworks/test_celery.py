@@ -67,8 +67,20 @@ def test_failed_acquire_is_requeued_unless_the_mode_gives_up(mode: Mode, failure
         assert app.control.purge() == (mode not in expected)
 
 
-@pytest.mark.parametrize(("options", "mean_secs"), [({}, 5), ({"on_contention": "retry", "countdown": 100}, 100)])
-def test_countdown_is_random_and_does_not_grow(broker: TicketBroker, options: dict[str, Any], mean_secs: int) -> None:
+def test_a_task_that_calls_itself_is_not_sent_again(broker: TicketBroker) -> None:
+    def settle(account: str) -> None:
+        task("parent")
+
+    with broker.hold("parent"), Celery(broker="memory://") as app:
+        task = app.task(shared=False)(locked(broker, "{account}", wait=0)(settle))
+        outcome = build_tracer(task.name, task, app=app)("id", ("child",), {}, {"id": "id"}).info.retval
+    assert isinstance(outcome, ticketing.TicketTimeout)
+
+
+@pytest.mark.parametrize(
+    ("options", "mean_secs"), [({}, 5), ({"on_contention": "retry", "countdown": 100}, 100), ({"countdown": 1.5}, 1.5)]
+)
+def test_countdown_is_random_and_does_not_grow(broker: TicketBroker, options: dict[str, Any], mean_secs: float) -> None:
     def job() -> None:
         pass
 
@@ -79,10 +91,11 @@ def test_countdown_is_random_and_does_not_grow(broker: TicketBroker, options: di
         sent: dict[str, Any] = {"headers": {}, "retries": 0}
         countdowns: list[float] = []
         for _ in range(60):
-            sent = deliver("id", (), {}, {"id": "id", "retries": sent["retries"], **sent["headers"]}).info.retval.sig.options
+            request = {"id": "id", "retries": sent["retries"], "argsrepr": "masked", **sent["headers"]}
+            sent = deliver("id", (), {}, request).info.retval.sig.options
             countdowns.append(sent["countdown"])
-        assert 0.5 * mean_secs <= min(countdowns) < mean_secs < max(countdowns) <= 1.5 * mean_secs
-        assert sent["retries"] == 0
+        assert max(0.5 * mean_secs, 1) <= min(countdowns) < mean_secs < max(countdowns) <= 1.5 * mean_secs
+        assert (sent["retries"], sent["argsrepr"]) == (0, "masked")
 
 
 @pytest.mark.parametrize("mode", [None, "wait", "retry", "skip"])

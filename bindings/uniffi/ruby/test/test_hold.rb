@@ -56,11 +56,11 @@ class HoldTest < Minitest::Test
   def test_exception_and_kill_take_precedence_over_a_loss
     broker = connect
     lose = ->(ticket) { broker.release(ticket.key, ticket.token) }
-    _, stderr = capture_io do
+    _, stderr = capture_subprocess_io do
       assert_raises(IOError) { broker.hold('k') { |ticket| lose.call(ticket) || raise(IOError) } }
       assert_nil Thread.new { broker.hold('k') { |ticket| lose.call(ticket) || Thread.exit } }.value
     end
-    assert_equal 2, stderr.scan('no longer held').size, stderr
+    assert_equal 2, stderr.scan('lock was lost while its block was running').size, stderr
   end
 
   def test_block_that_cannot_start_does_not_warn_about_its_release

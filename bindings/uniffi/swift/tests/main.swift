@@ -82,11 +82,11 @@ func cancellationStopsTheBlockBeforeTheRelease(_ broker: TicketBroker) async thr
 
 func lossCancelsTheBlockAndNotItsCaller(_ broker: TicketBroker) async throws {
     let options = HoldOptions(lease: 2, keep: 0)
-    check(isNotHeld(await failure { try await broker.hold(key: "cancelled", options: options, sleepUntilCancelled) }, because: "was lost"))
+    check(isNotHeld(await failure { try await broker.hold(key: "cancelled", options: options, sleepUntilCancelled) }, because: "time limit"))
     let swallowed = await failure {
         try await broker.hold(key: "swallowed", options: options) { try? await sleepUntilCancelled($0) }
     }
-    check(isNotHeld(swallowed, because: "was lost") && !Task.isCancelled)
+    check(isNotHeld(swallowed, because: "time limit") && !Task.isCancelled)
 }
 
 func stopRequestCancelsTheBlock(_ broker: TicketBroker) async throws {

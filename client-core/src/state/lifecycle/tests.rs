@@ -119,8 +119,9 @@ impl World {
     fn check_start(&self) {
         let starts_hold = self.machine.rules.is_hold && !self.has_started;
         let min_left = if starts_hold { NOTICE } else { 1 };
+        let is_draining = self.blocks > 0 && !self.machine.is_taken_by_close();
         self.require(
-            self.left() >= min_left && !self.now.is_closing && !self.has_ended,
+            self.left() >= min_left && (!self.now.is_closing || is_draining) && !self.has_ended,
             "a block starts in time",
         );
         self.require(!starts_hold || self.machine.is_protected(), "a lost hold does not start");

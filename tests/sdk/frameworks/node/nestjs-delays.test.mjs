@@ -43,7 +43,7 @@ async function deploy(t, scenario) {
     apps.push(await NestFactory.createApplicationContext(module, { logger: false, abortOnError: false }));
     return apps.at(-1);
   };
-  /** Resolves to the state of a job that a worker has taken and put down again. */
+  /** Resolves to the state of a job that a worker has processed or delayed. */
   const outcome = ({ id }) =>
     until('the job', async () => {
       const [job, state] = [await queue.getJob(id), await queue.getJobState(id)];

@@ -179,7 +179,7 @@ def locked[**P, R](
                 except TicketError as error:
                     is_contention = isinstance(error, TicketTimeout)
                     mode, headers = on_contention or "retry", {}
-                    delay_secs = round(countdown_secs * random.uniform(MIN_JITTER, MAX_JITTER), 3)
+                    delay_secs = _random_delay_secs(countdown_secs)
                     if mode == "skip" and task:
                         if (secs := _contended_secs(task)) is None:
                             mode = "retry" if task.request.retries else mode
@@ -245,9 +245,17 @@ def _contended_secs(task: Any) -> float | None:
     return secs
 
 
+def _random_delay_secs(countdown_secs: float) -> float:
+    # RabbitMQ's native delayed delivery rejects a countdown below 1 s, so the random factor must not cause one.
+    return max(round(countdown_secs * random.uniform(MIN_JITTER, MAX_JITTER), 3), min(countdown_secs, 1))
+
+
 def _has_queue(task: Any) -> bool:
     """Whether this call came from a message, which can be sent again."""
-    return bool(task) and not (task.request.called_directly or task.request.is_eager)
+    if not task or task.request.called_directly or task.request.is_eager:
+        return False
+    # A task that calls itself inherits the request of the outer call, which has started.
+    return not isinstance(task.request.get("ticket"), Ticket)
 
 
 def _requeue(task: Any, error: TicketError, countdown_secs: float, headers: dict[str, float]) -> NoReturn:
@@ -256,6 +264,8 @@ def _requeue(task: Any, error: TicketError, countdown_secs: float, headers: dict
         raise error
     signature = task.signature_from_request(countdown=countdown_secs, retries=task.request.retries)
     signature.options["headers"] = (signature.options.get("headers") or {}) | headers
+    # The sender may have masked the arguments.
+    signature.options.update({name: task.request.get(name) for name in ("argsrepr", "kwargsrepr")})
     # A base class that deduplicates, such as celery-once's `QueueOnce`, would discard this message as a duplicate of itself.
     Task.apply_async(task, signature.args, signature.kwargs, **signature.options)
     raise Retry(exc=error, when=countdown_secs, sig=signature)

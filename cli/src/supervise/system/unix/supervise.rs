@@ -381,7 +381,7 @@ impl<'a> RunningCommand<'a> {
 
     /// Signals only the service, because a reload signal would kill the jobs that it runs.
     fn reload(&mut self, signal: Signal) {
-        // A service can outlive a wrapper that was told to stop. A command that exits by itself leaves only jobs.
+        // A service can outlive a wrapper that has received a stop request. Any other exit leaves only jobs.
         if !self.main.signal(signal) && self.stop.is_some() && !self.exited_before_stop {
             let services = stop::orphans(&self.descendants().scan());
             services.iter().for_each(|service| service.signal(signal));

@@ -407,7 +407,7 @@ impl Reply {
         }
     }
 
-    /// Reports the outcome of a `hold` whose block was told to [`fail`].
+    /// Reports the outcome of a `hold` whose block has called [`fail`].
     pub(crate) fn failed(&self, outcome: std::thread::Result<Result<(), TicketError>>) {
         match outcome {
             Ok(outcome) => self.outcome("released", outcome),

@@ -18,7 +18,6 @@ import java.util.concurrent.Callable;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 import java.util.concurrent.Future;
-import java.util.logging.Level;
 import java.util.logging.Logger;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
@@ -49,7 +48,7 @@ class ConformanceTest {
         ExecutorService players = Executors.newFixedThreadPool(CONCURRENCY);
         // Most cases provoke warnings.
         Logger logger = Logger.getLogger("io.github.ticketinglock");
-        logger.setLevel(Level.OFF);
+        logger.setUseParentHandlers(false);
         try {
             for (Future<JsonObject> played : players.invokeAll(cases)) {
                 JsonObject verdict = played.get();
@@ -61,7 +60,7 @@ class ConformanceTest {
             }
         } finally {
             players.shutdownNow();
-            logger.setLevel(null);
+            logger.setUseParentHandlers(true);
         }
 
         Path directory = Files.createDirectories(built.resolveSibling("conformance"));

@@ -93,7 +93,7 @@ class LocksTest {
                 assertTrue(ticket.remaining().toSeconds() <= 30);
                 return assertFails(Kind.INVALID_INPUT, ticket::detach);
             });
-            AcquireOptions limited = LONG.withLease(Duration.ofSeconds(2));
+            AcquireOptions limited = ATTEMPT.withLease(Duration.ofSeconds(2));
             TicketException loss = assertFails(
                     Kind.NOT_HELD, () -> form.run(limited, it -> it.lossOnly().join()));
             assertEquals(TicketException.LossReason.TIME_LIMIT, loss.lossReason());
