@@ -5,7 +5,14 @@
 use std::fmt;
 use std::path::Path;
 
-use crate::env_file::{QUOTES, without_comment};
+use crate::env_file::{QUOTES, unquote, without_comment};
+use crate::secrets::MIN_SECRET_BYTES;
+
+const PLACEHOLDER: &str =
+    "is a placeholder, which anyone can guess: replace it with the output of `openssl rand -hex 32`";
+
+const PATH: &str = "is a path, or has the form of one, so anyone can guess it: pass a path in the setting for a \
+                    secret file, and generate a secret with `openssl rand -hex 32`";
 
 /// The reason to doubt a secret. It reveals no part of the secret.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,13 +65,23 @@ pub fn doubt(secrets: &[Vec<u8>]) -> Option<Doubt> {
     doubts.min_by_key(|doubt| !doubt.is_error)
 }
 
+/// Returns the first placeholder or path among the [lines](crate::uncommented_lines) of a text that is a secret as a
+/// whole. Unlike in [`doubt`], a line need not be a secret of its own.
+#[must_use]
+pub fn guessable_line(lines: &[String]) -> Option<Doubt> {
+    lines.iter().zip(1..).find_map(|(line, position)| {
+        // The short last line of wrapped base64 often resembles a path.
+        let path = || (line.len() >= MIN_SECRET_BYTES && is_path(line)).then_some(PATH);
+        let cause = is_placeholder(line).then_some(PLACEHOLDER).or_else(path)?;
+        Some(Doubt { position: (lines.len() > 1).then_some(position), cause, is_error: true })
+    })
+}
+
 fn error(line: &str, is_one_of_several: bool) -> Option<&'static str> {
     if is_placeholder(line) {
-        Some("is a placeholder, which anyone can guess: replace it with the output of `openssl rand -hex 32`")
-    } else if Path::new(crate::unquote(line)).exists() {
-        Some(
-            "is the path of an existing file, which anyone can guess: pass a path in the setting for a secret file",
-        )
+        Some(PLACEHOLDER)
+    } else if is_path(line) {
+        Some(PATH)
     } else if is_one_of_several && line.contains(char::is_whitespace) {
         Some(
             "has spaces, like a title or a note, and is not the only secret: start a comment with # and a space",
@@ -74,8 +91,29 @@ fn error(line: &str, is_one_of_several: bool) -> Option<&'static str> {
     }
 }
 
+/// The file need not exist, because a path is just as easy to guess when its volume is not mounted.
+fn is_path(line: &str) -> bool {
+    Path::new(unquote(line)).exists() || has_path_form(unquote(without_comment(line)))
+}
+
+/// A slash proves little, because base64 has slashes too. But base64 has none of the other punctuation of file
+/// names, and it has capital letters in random positions.
+fn has_path_form(text: &str) -> bool {
+    let after_drive =
+        text.strip_prefix(|c: char| c.is_ascii_alphabetic()).and_then(|it| it.strip_prefix(':'));
+    let path = after_drive.unwrap_or(text);
+    let is_punctuation = |c: char| "._-~\\".contains(c);
+    let separators = path.matches(['/', '\\']).count();
+    let is_hexadecimal = path.trim_start_matches('/').chars().all(|c| c.is_ascii_hexdigit());
+    let has_plain_names = path.chars().all(|c| c == '/' || c.is_alphanumeric() || is_punctuation(c))
+        && (path.contains(is_punctuation) || !path.contains(char::is_uppercase));
+    // Such as `/Users/zoe/secret` or `C:\Program Files\secret`.
+    let has_words = path.starts_with(['/', '\\']) && separators > 1 && is_prose(&path.replace('\\', "/"));
+    separators > 0 && !is_hexadecimal && (has_plain_names || has_words)
+}
+
 fn is_placeholder(line: &str) -> bool {
-    let line = crate::unquote(line);
+    let line = unquote(line);
     let marks =
         [("${", "}"), ("$(", ")"), ("{{", "}}"), ("<", ">"), ("%", "%"), ("`", "`"), ("__", "__"), ("$", "")];
     let is_marked = marks.iter().any(|(open, close)| {
@@ -130,10 +168,49 @@ mod tests {
     }
 
     #[test]
-    fn a_path_is_an_error_only_if_it_exists() {
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/Cargo.toml");
-        assert!(is_error(&[path]) && is_error(&[&format!("'{path}'")]) && is_error(&["tests/trusted.pem"]));
-        assert!(!is_error(&[&format!("{path}.missing")]));
+    fn a_path_is_an_error_whether_or_not_it_exists() {
+        for path in [
+            concat!(env!("CARGO_MANIFEST_DIR"), "/Cargo.toml"),
+            "Cargo.toml",
+            "/run/secrets/lock",
+            "/etc/ticketing/client-secret",
+            "/var/run/secrets/k8s/s3cret",
+            "/run/secrets/TICKETING_SECRET",
+            "/run/secrets/LockSecret",
+            "/Users/zoe/secret",
+            "/srv/lock server/secret",
+            "/home/jürgen/schlüssel",
+            "./secrets/client.secret",
+            "../Secrets/Client",
+            "~/.config/ticketing/secret",
+            "secrets/client-secret",
+            "secrets/production",
+            r"C:\ProgramData\ticketing\secret",
+            r"C:\Program Files (x86)\Ticketing\secret",
+            "d:/ticketing/secret",
+            r"\\files\share\secret",
+        ] {
+            for line in [path.to_owned(), format!("'{path}'")] {
+                assert!(is_error(&[&line]) && is_error(&[RANDOM, &line]), "{line}");
+                assert!(message(&[&line]).unwrap().starts_with("the secret is a path"), "{line}");
+            }
+        }
+        assert!(is_error(&["secrets/client-secret # mounted"]));
+    }
+
+    #[test]
+    fn a_slash_does_not_make_a_secret_a_path() {
+        for line in [
+            "/8f3a9c01d2e4b5678f3a9c01d2e4b567",
+            "/8F3A9C01D2E4B5678F3A9C01D2E4B567",
+            "/k3Jt9xQ2mZ7wP4vL/q0Zr8m1nTauVb3xYk7cW2gHdE=",
+            "/qZrm/nTuVxYkcWgkJtxQmZwPvLaBcDe",
+            "q0zr8m1nt+uv/3xyk7cw2g==",
+            r"q!Rt/7^mz\Kp?w;4",
+            "correct horse and/or battery staple",
+        ] {
+            assert_eq!(message(&[line]), None, "{line}");
+        }
     }
 
     #[test]
@@ -144,7 +221,7 @@ mod tests {
     proptest::proptest! {
         #[test]
         fn hexadecimal_and_base64_secrets_always_pass(
-            line in "[0-9a-f]{32,64}|/?[A-Za-z0-9+/]{22,86}={0,2}|[A-Za-z0-9_-]{22,86}"
+            line in "/?[0-9a-f]{32,64}|/?[A-Za-z0-9+/]{22,86}={0,2}|[A-Za-z0-9_-]{22,86}"
         ) {
             proptest::prop_assert!(!is_error(&[&line]) && !is_error(&[RANDOM, &line]));
         }

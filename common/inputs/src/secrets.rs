@@ -1,5 +1,6 @@
 //! Parses client and peer secrets.
 
+use crate::env_file::without_comment;
 use crate::text::{NotText, credential_text};
 
 /// The minimum length of a secret that a server accepts. A shorter one could be guessed.
@@ -43,11 +44,33 @@ pub fn secrets(bytes: &[u8]) -> Result<Vec<Vec<u8>>, BadSecrets> {
     let lines = text.lines().map(str::trim).zip(1..).filter(|(line, _)| !line.is_empty());
     let lines = lines.filter(|(line, _)| !is_comment(line)).collect::<Vec<_>>();
     let is_single_line = text.lines().filter(|line| !line.trim().is_empty()).count() == 1;
-    match lines.iter().find(|(line, _)| line.starts_with('#') || is_foreign_comment(line)) {
+    match lines.iter().find(|(line, _)| may_be_comment(line)) {
         Some(&(_, number)) if !is_single_line => Err(BadSecrets::Doubtful(number)),
         _ if lines.is_empty() => Err(BadSecrets::None),
         _ => Ok(lines.into_iter().map(|(line, _)| line.into()).collect()),
     }
+}
+
+/// Returns the lines of a text without anything that may be a comment, and without surrounding whitespace.
+/// Only these make a text hard to guess that is used as one secret.
+///
+/// ```
+/// let lines = ticketing_inputs::uncommented_lines(b"; the cluster\nk3Jt9xQ2 # part 1\nmZ7wP4vL\n").unwrap();
+/// assert_eq!(lines, ["k3Jt9xQ2", "mZ7wP4vL"]);
+/// ```
+///
+/// # Errors
+/// [`NotText`] if the encoding is not supported.
+pub fn uncommented_lines(bytes: &[u8]) -> Result<Vec<String>, NotText> {
+    let text = credential_text(bytes)?;
+    let lines = text.lines().map(str::trim).filter(|line| !line.is_empty()).collect::<Vec<_>>();
+    let is_skipped = if lines.len() == 1 { is_comment } else { may_be_comment };
+    let lines = lines.into_iter().filter(|line| !is_skipped(line));
+    Ok(lines.map(|line| without_comment(line).trim_end().to_owned()).collect())
+}
+
+fn may_be_comment(line: &str) -> bool {
+    line.starts_with('#') || is_foreign_comment(line)
 }
 
 fn is_comment(line: &str) -> bool {

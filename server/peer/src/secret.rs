@@ -5,7 +5,9 @@ use std::sync::Arc;
 
 use hmac::{Hmac, KeyInit as _, Mac as _};
 use sha2::Sha256;
-use ticketing_inputs::{BadSecrets, Doubt, Invisible, MIN_SECRET_BYTES, NotText, doubt, invisible, secrets};
+use ticketing_inputs::{
+    Doubt, Invisible, MIN_SECRET_BYTES, NotText, doubt, guessable_line, invisible, secrets, uncommented_lines,
+};
 use tokio::sync::watch;
 
 /// Two secrets are valid during a rotation.
@@ -53,7 +55,9 @@ impl Tagger {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadPeerSecret {
     /// The secret has only this many bytes, so it could be guessed.
-    #[error("the peer secret has {0} bytes; it needs at least {MIN_SECRET_BYTES} random bytes")]
+    #[error(
+        "the peer secret has {0} bytes; it needs at least {MIN_SECRET_BYTES} random bytes, not counting comments"
+    )]
     TooShort(usize),
     /// The text encoding is not supported.
     #[error(transparent)]
@@ -81,7 +85,7 @@ impl Secret {
     /// which parts of the text are ignored.
     ///
     /// # Errors
-    /// [`BadPeerSecret`] below 16 bytes, or if the bytes are not text.
+    /// [`BadPeerSecret`] below 16 bytes without the comments, or if the bytes are not text.
     pub fn new(written: &[u8]) -> Result<Self, BadPeerSecret> {
         Self::parse(written, written)
     }
@@ -96,12 +100,12 @@ impl Secret {
     }
 
     fn parse(written: &[u8], whole: &[u8]) -> Result<Self, BadPeerSecret> {
-        let lines = match secrets(written) {
-            Ok(lines) if lines.len() <= MAX_SECRETS => lines,
-            Err(BadSecrets::None) => return Err(BadPeerSecret::TooShort(0)),
-            Err(BadSecrets::NotText(problem)) => return Err(BadPeerSecret::NotText(problem)),
-            Ok(_) | Err(BadSecrets::Doubtful(_)) => Vec::new(),
-        };
+        let content = uncommented_lines(written).map_err(BadPeerSecret::NotText)?;
+        let length = content.iter().map(String::len).sum();
+        if length < MIN_SECRET_BYTES {
+            return Err(BadPeerSecret::TooShort(length));
+        }
+        let lines = secrets(written).ok().filter(|lines| lines.len() <= MAX_SECRETS).unwrap_or_default();
         let invisible = lines.iter().find_map(|line| invisible(line));
         let lines = lines.into_iter().filter(|line| line.len() >= MIN_SECRET_BYTES).collect::<Vec<_>>();
         let mut keys = Vec::<Key>::new();
@@ -112,7 +116,8 @@ impl Secret {
                 keys.push(key);
             }
         }
-        Ok(Self { keys: watch::Sender::new(keys.into()), invisible, doubt: doubt(&lines) })
+        let doubt = guessable_line(&content).or_else(|| doubt(&lines));
+        Ok(Self { keys: watch::Sender::new(keys.into()), invisible, doubt })
     }
 
     /// An invisible character in the secret, which is easily lost when the secret is copied.
@@ -274,6 +279,46 @@ mod tests {
             Secret::new(b"# put the secret of the peers here").unwrap_err(),
             BadPeerSecret::TooShort(0)
         );
+    }
+
+    const COMMENTS: [&str; 5] = [
+        "# the peer secret of the cluster",
+        "#peer-secret-of-the-cluster",
+        "; the peer secret of the cluster",
+        "// the peer secret of the cluster",
+        "# one\r\n# two\r\n\r\n# three and four",
+    ];
+
+    fn is_rejected(text: &str) -> bool {
+        Secret::of_file(text.as_bytes()).map_or(true, |secret| secret.doubt().is_some_and(|it| it.is_error))
+    }
+
+    #[test]
+    fn comments_do_not_count_toward_the_length() {
+        let around = COMMENTS.into_iter().flat_map(|it| [format!("{it}\nsecret\n"), format!("secret\n{it}")]);
+        let on_one_line =
+            ["secret # of the cluster in Bern", "secret                \n\n\n"].map(String::from);
+        for text in around.chain(on_one_line) {
+            assert_eq!(Secret::new(text.as_bytes()).unwrap_err(), BadPeerSecret::TooShort(6), "{text}");
+        }
+        for comment in COMMENTS.into_iter().chain(["# replace the placeholder below"]) {
+            assert!(!is_rejected(&format!("{comment}\n8f3a9c01d2e4b567\n")), "{comment}");
+        }
+    }
+
+    #[test]
+    fn a_placeholder_or_a_path_on_any_line_is_an_error() {
+        let secrets = ["8f3a9c01d2e4b567", "8f3a9c01d2e4b567\n8f3a9c01d2e4b568"];
+        for line in
+            ["changeme", "${PEER_SECRET}", "{{ .Values.peerSecret }}", "$SECRET # new", "/run/secrets/peer"]
+        {
+            for other in COMMENTS.into_iter().chain(secrets) {
+                for text in [format!("{other}\n{line}\n"), format!("{line}\n{other}\n")] {
+                    assert!(is_rejected(&text), "{text}");
+                }
+            }
+        }
+        assert!(!is_rejected("k3Jt9xQ2mZ7wP4vLk3Jt9xQ2mZ7wP4vL\nk3/t\n"), "wrapped base64");
     }
 
     #[test]

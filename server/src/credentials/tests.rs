@@ -137,9 +137,12 @@ async fn a_guessable_secret_in_any_file_is_never_in_effect() {
     let credentials = node.start().unwrap();
     let path = node.directory.path().join("tenants").display().to_string();
     for name in ["client", "admin", "peer", "mail", "shop-admin"] {
-        for (line, cause) in
-            [("${THE_SECRET_VALUE}", "placeholder"), (&path, "existing file"), ("Production secret", "title")]
-        {
+        for (line, cause) in [
+            ("${THE_SECRET_VALUE}", "placeholder"),
+            (&path, "is a path"),
+            ("/missing/secrets/lock", "is a path"),
+            ("Production secret", "title"),
+        ] {
             node.write(name, format!("{line}\n{}\n", secret(name)));
             let failures = reload(&credentials).await;
             assert!(failures.contains(cause) && failures.lines().count() == 1, "{name}: {failures}");
