@@ -59,6 +59,11 @@ expect 1 'opaque-ports: "1"'
 render "the selector's label" --set 'podLabels.app\.kubernetes\.io/name=other'
 expect 1 'podLabels cannot set'
 
+render "a client CA without tenants" --set tls.serverSecret=t,tls.clientCASecret=ca
+expect 1 'requires tenantsSecret.*certificate_san'
+render "a client CA with tenants" --set tls.serverSecret=t,tls.clientCASecret=ca,tenantsSecret=p,adminSecret=a
+expect 1 'kind: StatefulSet'
+
 render OpenShift --set podSecurityContext.runAsUser=null,podSecurityContext.runAsGroup=null,podSecurityContext.fsGroup=null
 expect 0 "$ids"
 expect 2 'runAsNonRoot: true'

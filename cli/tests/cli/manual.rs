@@ -276,10 +276,13 @@ fn documented_server_config_serves_tls_clients() {
     let settings = settings.replace("/etc/ticketing", &dir.to_string());
     let settings = settings.replace("/var/lib/ticketing", &format!("{dir}/data"));
     fs::write(sandbox.0.path().join("server.toml"), settings).unwrap();
+    fs::write(sandbox.0.path().join("tenants.toml"), "[tenant.shop]\nprefixes = ['shop/']").unwrap();
 
     let server = Server::start(&[
         "--config",
         &format!("{dir}/server.toml"),
+        "--tenants-file",
+        &format!("{dir}/tenants.toml"),
         "--tls-client-ca",
         &format!("{dir}/ca.pem"),
     ]);

@@ -50,6 +50,8 @@ const FILLERS: [&str; 5] = ["CLIENT", "ENABLE", "ENABLED", "SERVER", "USE"];
 /// The fencing token, which users mistake for the client secret.
 const TOKEN: &str = "TICKETING_TOKEN";
 
+const RESTART_GRACE: &str = "TICKETING_RESTART_GRACE";
+
 /// The variables that the server and its subcommands read.
 pub const SERVER_VARIABLES: &[&str] = &[
     "TICKETING_ADMIN",
@@ -277,6 +279,16 @@ fn typo<I: Iterator<Item = &'static str>>(written: &str, known: impl Fn() -> I) 
         .min_by_key(|known| !known.starts_with("TICKETING_CLIENT_"))
         .or_else(nearest)
         .or_else(|| known().find(|known| is_longer_form(written, own(known))))
+        .or_else(|| names_restart_grace(written).then_some(RESTART_GRACE))
+}
+
+/// Matches the name with a typo and any words around it, such as a unit. In contrast to `DATA_DIR_BACKUP`, such a
+/// variable is unlikely to belong to other software.
+fn names_restart_grace(written: &str) -> bool {
+    const NAME: &str = "RESTARTGRACE";
+    let letters = written.chars().filter(char::is_ascii_alphabetic).collect::<Vec<_>>();
+    let mut parts = letters.windows(NAME.len()).map(String::from_iter);
+    parts.any(|part| strsim::osa_distance(&part, NAME) <= MAX_EDIT_DISTANCE)
 }
 
 /// Matches `TLS_CERTIFICATE` and `TLS_CERT_FILE` for `TLS_CERT`. One-word names are excluded

@@ -3,10 +3,12 @@
 use std::path::PathBuf;
 
 use clap::builder::Resettable;
+use clap::error::{ContextKind, ErrorKind};
 use clap::{ArgMatches, CommandFactory as _, Error, FromArgMatches as _, Parser};
 use ticketing_inputs::{arguments, unquoted_variables};
 
 use super::command::Command;
+use super::error::ConfigError;
 use super::settings::{Settings, texts};
 
 /// The command line.
@@ -45,8 +47,16 @@ impl CommandLine {
         }
         matches(version)
             .and_then(|matches| Self::from_arg_matches(&matches))
-            .unwrap_or_else(|error| error.exit())
+            .unwrap_or_else(|error| explain_removed_flag(error).exit())
     }
+}
+
+/// Clap cannot suggest the replacement of `--init`, because that is a subcommand.
+fn explain_removed_flag(error: Error) -> Error {
+    if error.get(ContextKind::InvalidArg).is_some_and(|flag| flag.to_string() == "--init") {
+        return command().error(ErrorKind::UnknownArgument, ConfigError::RemovedInit("--init"));
+    }
+    error
 }
 
 /// Subcommands ignore the server's environment variables, so they do not fail on a variable that

@@ -41,13 +41,20 @@ pub enum ConfigError {
     /// The first setting requires the second.
     #[error("{0} needs {1}")]
     Needs(&'static str, &'static str),
+    /// A client CA is set, but nothing can require a client certificate.
+    #[error(
+        "--tls-client-ca needs --tenants-file: a client may omit its certificate unless its credential sets \
+         certificate_san. Add such a credential, or remove --tls-client-ca"
+    )]
+    UnenforcedClientCa,
     /// The client secret in the environment is invalid.
     #[error("{CLIENT_SECRET_VARIABLE}: {0}")]
     ClientSecret(BadSecret),
     /// An environment variable that no longer exists is set.
     #[error(transparent)]
     RemovedVariable(#[from] ticketing_inputs::RemovedVariable),
-    /// A variable resembles a setting for storage, secrets, tenants or TLS, and no source sets that setting.
+    /// A variable resembles a setting for storage, the restart grace, secrets, tenants or TLS, and no source sets
+    /// that setting.
     #[error("{0} Rename or unset it: the server would run without that setting")]
     Misspelled(ticketing_inputs::Unknown),
     /// The admin API would be reachable from other machines.
@@ -78,12 +85,9 @@ pub enum ConfigError {
          ticketing-server --in-memory    # a restart loses this server's locks"
     )]
     NoStorage,
-    /// `TICKETING_INIT`, which no longer exists, is set.
-    #[error(
-        "the environment variable TICKETING_INIT is no longer supported: remove it, and create a cluster \
-         with `ticketing-server init`"
-    )]
-    InitVariable,
+    /// The `init` setting, which no longer exists, is set in this form.
+    #[error("{0} is no longer supported: remove it, and create a cluster with `ticketing-server init`")]
+    RemovedInit(&'static str),
     /// The grace period for queue positions is too long.
     #[error("--place-grace {0}: must be 0 to {MAX_PLACE_GRACE_SECS} seconds")]
     PlaceGrace(u8),

@@ -5,6 +5,7 @@ use std::io::Read as _;
 use std::path::Path;
 use std::time::Duration;
 
+use clap::Args as _;
 use toml_parser::Source;
 use toml_parser::lexer::TokenKind;
 
@@ -35,8 +36,7 @@ impl Settings {
     pub fn read(path: &Path) -> Result<Self, ConfigError> {
         let text = read_text(path)?;
         if let Some(at) = excessive_nesting(&text) {
-            let line = 1 + text.bytes().take(at).filter(|&byte| byte == b'\n').count();
-            return Err(invalid(path, format!("line {line}: {TOO_DEEP}")));
+            return Err(invalid(path, format!("line {}: {TOO_DEEP}", line_number(&text, at))));
         }
         toml::from_str(&text).map_err(|error| invalid(path, abbreviate(&describe_error(&error, &text))))
     }
@@ -112,33 +112,66 @@ pub(crate) fn abbreviate(message: &str) -> String {
     message.split('\n').map(abbreviate).collect::<Vec<_>>().join("\n")
 }
 
-/// Describes a config file error without mentioning Rust types.
+/// The 1-based number of the line that contains the byte offset `at`.
+pub(crate) fn line_number(file: &str, at: usize) -> usize {
+    1 + file.bytes().take(at).filter(|&byte| byte == b'\n').count()
+}
+
+/// The line that contains the byte offset `at`.
+fn line_at(file: &str, at: usize) -> Option<&str> {
+    let start = file.get(..at)?.rfind('\n').map_or(0, |end| end + 1);
+    file.get(start..)?.lines().next()
+}
+
+fn is_setting(key: &str) -> bool {
+    Settings::augment_args(clap::Command::new("")).get_arguments().any(|arg| arg.get_long() == Some(key))
+}
+
+/// Describes a config file error. The parser's own description is not used, because it quotes the line, which may
+/// be a secret that was put in the wrong place.
 fn describe_error(error: &toml::de::Error, file: &str) -> String {
-    let mut text = error.to_string();
-    if let Some(problem) = error.span().and_then(|span| describe_syntax_error(file, span.start)) {
-        return text.replacen(error.message(), &problem, 1);
+    let at = error.span().map_or(0, |span| span.start);
+    let assignment = line_at(file, at).and_then(|line| line.split_once('='));
+    let setting =
+        assignment.map(|(key, value)| (key.trim(), value.trim())).filter(|(key, _)| is_setting(key));
+    // A hint can repeat the assignment. After whitespace, the line may continue with another one.
+    let may_quote = setting.is_some_and(|(_, value)| !value.contains(char::is_whitespace));
+    let hint = describe_syntax_error(file, at).filter(|hint| may_quote || !hint.contains('='));
+    let problem = hint.unwrap_or_else(|| reword(error.message()));
+    match setting {
+        Some((key, _)) => format!("line {}: {key}: {problem}", line_number(file, at)),
+        None => format!("line {}: {problem}", line_number(file, at)),
     }
-    for (typical, words) in [
+}
+
+/// Rewords a message of the parser, so that it mentions no Rust types and suggests a key.
+fn reword(message: &str) -> String {
+    let unknown = message.strip_prefix("unknown field `").and_then(|rest| rest.rsplit_once("`, expected"));
+    if let Some((key, expected)) = unknown {
+        let meant = key.trim_start_matches('-').to_lowercase().replace('_', "-");
+        return if meant == "init" {
+            ConfigError::RemovedInit("`init`").to_string()
+        } else if meant != key && is_setting(&meant) {
+            format!("unknown field `{key}` (did you mean `{meant}`?), expected{expected}")
+        } else if meant.chars().all(|c| c.is_alphabetic() || c == '-') {
+            message.to_owned()
+        } else {
+            // A generated secret with `=` in it can be a valid assignment.
+            format!("unknown field, expected{expected}")
+        };
+    }
+    let rewordings = [
         ("expected u32", "expected a whole number from 0 to 4294967295"),
         ("expected u16", "expected a whole number from 0 to 65535"),
         ("expected u64", "expected a whole number"),
         ("invalid socket address syntax", NO_IP_ADDRESS),
-    ] {
-        text = text.replace(typical, words);
-    }
-    let unknown = text.split_once("unknown field `").and_then(|(_, rest)| rest.split_once('`'));
-    let Some((unknown, _)) = unknown else { return text };
-    let meant = unknown.trim_start_matches('-').to_lowercase().replace('_', "-");
-    if meant != unknown && text.contains(&format!("`{meant}`")) {
-        text = text.replacen(", expected", &format!(" (did you mean `{meant}`?), expected"), 1);
-    }
-    text
+    ];
+    rewordings.into_iter().fold(message.to_owned(), |text, (typical, words)| text.replace(typical, words))
 }
 
-/// Explains common TOML syntax errors in the line that contains the byte offset `at`.
+/// Explains common TOML syntax errors in the line that contains the byte offset `at`. The result may quote that line.
 pub(crate) fn describe_syntax_error(file: &str, at: usize) -> Option<String> {
-    let start = file.get(..at)?.rfind('\n').map_or(0, |end| end + 1);
-    let line = file.get(start..)?.lines().next()?;
+    let line = line_at(file, at)?;
     // A line of a multi-line string has not been checked for its nesting yet.
     if excessive_nesting(line).is_some() || toml::from_str::<toml::Table>(line).is_ok() {
         return None;

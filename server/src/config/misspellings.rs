@@ -9,8 +9,8 @@ use super::environment::Secrets;
 use super::error::ConfigError;
 use super::settings::{Settings, texts};
 
-/// A setting with one of these words in its name is for storage, secrets, tenants or TLS.
-const PROTECTIONS: [&str; 5] = ["dir", "memory", "secret", "tenants", "tls"];
+/// A setting with one of these words in its name is for storage, the restart grace, secrets, tenants or TLS.
+const PROTECTIONS: [&str; 6] = ["dir", "memory", "restart", "secret", "tenants", "tls"];
 
 /// Returns the unknown variables that deserve only a warning. `explicit` has the settings of all sources.
 pub(crate) fn check_variables(
@@ -77,6 +77,27 @@ mod tests {
     }
 
     #[test]
+    fn a_misspelled_restart_grace_is_an_error_unless_it_is_set() {
+        for name in [
+            "RESTARTGRACE",
+            "RESTART_GARCE",
+            "RESTART-GRACE",
+            "restart_grace",
+            "RESTART_GRACE_S",
+            "RESTART_GRACE_SECS",
+            "RESTART_GRACE_PERIOD",
+            "RESTART_GRACE_PERIOD_SECONDS",
+            "RESTARTGRACE_MS",
+            "RESTRT_GRACE_SECS",
+            "SERVER_RESTART_GRACE",
+        ] {
+            let error = check("", &Secrets::default(), name, "60").expect_err(name);
+            assert!(error.contains("did you mean TICKETING_RESTART_GRACE?"), "{error}");
+            assert_eq!(check("restart-grace = 60", &Secrets::default(), name, "60"), Ok(1), "{name}");
+        }
+    }
+
+    #[test]
     fn other_variables_cause_a_warning_at_most() {
         for (name, value, warnings) in [
             ("MAX_WAITER", "5", 1),
@@ -87,6 +108,9 @@ mod tests {
             ("TLS", "1", 0),
             ("TLS_NAME", "locks", 0),
             ("TOKEN", "1929438249810722816", 0),
+            ("PLACEGRACE", "5", 1),
+            ("RESTART_POLICY", "always", 0),
+            ("SHUTDOWN_GRACE_SECS", "5", 0),
             ("BIN_DIR", "/usr/bin", 0),
         ] {
             assert_eq!(check("", &Secrets::default(), name, value), Ok(warnings), "{name}");

@@ -43,8 +43,11 @@ const REJECTED_SECRETS: &str = "\
 A secret in a file or a variable is a startup error if it is one of these:
 
 * a placeholder, such as `${SECRET}` or `changeme-changeme`
-* the path of an existing file
+* the path of an existing file, or any text with the form of a path, such as `/run/secrets/lock` or `secrets/client-secret`
 * a line with spaces next to another secret, such as a title
+
+Random hexadecimal and base64 secrets are valid, even with a leading slash. A peer secret can be wrapped across lines, so each
+of its lines is checked for a placeholder, and its comments do not count toward the 16 bytes.
 
 A reload skips such a file, and keeps its previous version. At startup, a tenant's file disables only its credential.
 The server accepts a secret with quotes or a `NAME=` prefix, and logs a warning.
@@ -60,8 +63,8 @@ const HEAD: &str = "\
 Each setting is a flag, an environment variable, or a key in the TOML file that `--config` names. The key is the
 flag name without the leading dashes (`max-held = 5000`). Flags override variables, which override the file. An
 unknown key is a startup error. So is an unknown variable, such as `TICKETING_DATADIR`, that resembles a setting for
-storage, secrets, tenants or TLS which no source sets. Any other unknown variable is ignored; if it resembles a known
-one, the server logs a suggestion.
+storage, the restart grace, secrets, tenants or TLS which no source sets. Any other unknown variable is ignored; if it
+resembles a known one, the server logs a suggestion.
 
 A relative path in the file is relative to the file's directory; in a flag or variable, to the working directory.
 The server expands neither `~` nor `$NAME`, and rejects a path that starts with one of them. It logs every path in

@@ -64,8 +64,8 @@ pub struct Settings {
     /// Private key (PEM) of --tls-cert
     #[arg(long, env = "TICKETING_TLS_KEY", help_heading = CLIENTS, value_name = "FILE")]
     pub tls_key: Option<PathBuf>,
-    /// CA certificates (PEM) for verifying client certificates. A client may omit its certificate
-    /// unless its credential in --tenants-file names one. Must differ from --peer-tls-ca
+    /// CA certificates (PEM) for verifying client certificates. Needs --tenants-file, because a client may
+    /// omit its certificate unless its credential sets `certificate_san`. Must differ from --peer-tls-ca
     #[arg(long, env = "TICKETING_TLS_CLIENT_CA", help_heading = CLIENTS, value_name = "FILE")]
     pub tls_client_ca: Option<PathBuf>,
 
@@ -84,8 +84,9 @@ pub struct Settings {
     #[arg(long, env = "TICKETING_IN_MEMORY", help_heading = STORAGE, num_args = 0..=1, require_equals = true,
         default_missing_value = "true", value_parser = BoolishValueParser::new(), value_name = "BOOL")]
     pub in_memory: Option<bool>,
-    /// Seconds for which a standalone server grants no locks after startup. With --in-memory, set this
-    /// to the longest lease in use, so that old leases expire first
+    /// Seconds for which a standalone server grants no locks after startup, so that forgotten leases expire
+    /// first. Set this to the longest lease in use. With --data-dir, it applies only until that directory
+    /// has granted its first lock
     #[arg(long, env = "TICKETING_RESTART_GRACE", help_heading = STORAGE, value_name = "SECS")]
     pub restart_grace: Option<u16>,
 

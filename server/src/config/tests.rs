@@ -160,6 +160,51 @@ fn invalid_key_or_value_is_rejected_with_its_line() {
 }
 
 #[test]
+fn an_error_never_quotes_a_misplaced_secret() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("server.toml");
+    for line in [
+        "client-secret = \"k3Jt9xQ2mZ7wP4vL\"",
+        "client-secret = k3Jt9xQ2mZ7wP4vL",
+        "client-secret = “k3Jt9xQ2mZ7wP4vL”",
+        "client-secret = \"k3Jt9xQ2mZ7wP4vL",
+        "client-secret = \"k3Jt9xQ2\\mZ7wP4vL\"",
+        "client-secret\u{a0}= 'k3Jt9xQ2mZ7wP4vL'",
+        "client-secret: k3Jt9xQ2mZ7wP4vL",
+        "secrets = { peer = 'k3Jt9xQ2mZ7wP4vL' }",
+        "TICKETING_PEER_SECRET=k3Jt9xQ2mZ7wP4vL",
+        "listen.secret = 'k3Jt9xQ2mZ7wP4vL'",
+        "slot = 'a' client-secret = 'k3Jt9xQ2mZ7wP4vL'",
+        "slot = a client-secret = k3Jt9xQ2mZ7wP4vL",
+        "slot = 'a'\rclient-secret = 'k3Jt9xQ2mZ7wP4vL'",
+        // The contents of a secret file.
+        "k3Jt9xQ2mZ7wP4vL",
+        "k3Jt9xQ2+mZ7/wP4vL=",
+        "k3Jt9xQ2mZ7wP4vL==",
+        "k3Jt9xQ2=mZ7wP4vL",
+        "k3Jt9xQ2mZ7wP4vL=7",
+        "[k3Jt9xQ2mZ7wP4vL]",
+    ] {
+        std::fs::write(&path, format!("threads = 1\n{line}\n")).unwrap();
+        let error = Settings::read(&path).unwrap_err().to_string();
+        assert!(error.contains("line 2: ") && !error.contains("k3Jt") && !error.contains("wP4v"), "{error}");
+    }
+}
+
+#[test]
+fn a_client_ca_needs_tenants() {
+    let file = |name: &str| Some(name.into());
+    let tls =
+        || Settings { tls_cert: file("c"), tls_key: file("k"), tls_client_ca: file("ca"), ..in_memory() };
+    let no_auth = Settings { insecure_no_auth: Some(true), ..tls() };
+    for (settings, secret) in [(tls(), None), (tls(), Some(SECRET)), (no_auth, None)] {
+        let error = rejection(settings, secret);
+        assert!(error.contains("--tenants-file") && error.contains("certificate_san"), "{error}");
+    }
+    assert!(Settings { tenants_file: file("t"), ..tls() }.validate(secrets(None)).is_ok());
+}
+
+#[test]
 fn toml_syntax_errors_are_explained() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("server.toml");

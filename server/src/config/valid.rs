@@ -46,7 +46,7 @@ pub struct ValidSettings {
     pub(crate) start_mode: StartMode,
     /// A standalone server's tokens start above this value.
     pub(crate) token_floor: u64,
-    /// The delay between startup and the first grant.
+    /// The delay between startup and the first grant, unless the data directory has recorded an earlier one.
     pub(crate) restart_grace: Duration,
     /// Seconds that a queue position survives its connection.
     pub(crate) place_grace_secs: u8,
@@ -218,6 +218,9 @@ impl Settings {
         }
         if tls_cert.is_none() && tls_client_ca.is_some() {
             return Err(ConfigError::Needs("--tls-client-ca", "--tls-cert"));
+        }
+        if tenants_file.is_none() && tls_client_ca.is_some() {
+            return Err(ConfigError::UnenforcedClientCa);
         }
         if admin.is_none() && admin_tls_cert.is_some() {
             return Err(ConfigError::Needs("--admin-tls-cert", "--admin"));

@@ -8,7 +8,7 @@ use ticketing_protocol::Key;
 use ticketing_protocol::handshake::digest;
 use toml::Spanned;
 
-use crate::config::file::{TOO_DEEP, abbreviate, describe_syntax_error, excessive_nesting};
+use crate::config::file::{TOO_DEEP, abbreviate, describe_syntax_error, excessive_nesting, line_number};
 use crate::policy::credential::{Scope, is_same_san};
 use crate::policy::tenant::{DEFAULT, RESOURCES};
 
@@ -75,8 +75,7 @@ impl Problem {
 
     /// It does not quote the line, which may be a secret that was put in the wrong place.
     pub(super) fn describe(&self, text: &str) -> String {
-        let line = 1 + text.bytes().take(self.at).filter(|&byte| byte == b'\n').count();
-        format!("line {line}: {}", abbreviate(&self.cause))
+        format!("line {}: {}", line_number(text, self.at), abbreviate(&self.cause))
     }
 
     fn of_syntax(error: &toml::de::Error, text: &str) -> Self {

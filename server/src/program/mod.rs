@@ -70,7 +70,7 @@ fn run_server(
     allocator: io::Result<()>,
 ) -> Result<ExitCode, ConfigError> {
     if std::env::var_os("TICKETING_INIT").is_some() {
-        return Err(ConfigError::InitVariable);
+        return Err(ConfigError::RemovedInit("the environment variable TICKETING_INIT"));
     }
     let (explicit, paths) = flags.or_file(file)?;
     let secrets = Secrets::read()?;

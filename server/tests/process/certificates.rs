@@ -12,6 +12,8 @@ use ticketing_test_support::{
     Authority, Cluster, PEER_SECRET, Raw, Server, Signal, TIMEOUT, binary, free_addr, wait_until,
 };
 
+use crate::tenants::fixture::{POLICY, directory, secret, server};
+
 fn connect(address: SocketAddr, config: &Arc<ClientConfig>) -> StreamOwned<ClientConnection, TcpStream> {
     let tcp = TcpStream::connect(address).unwrap();
     tcp.set_read_timeout(Some(TIMEOUT)).unwrap();
@@ -21,7 +23,8 @@ fn connect(address: SocketAddr, config: &Arc<ClientConfig>) -> StreamOwned<Clien
 #[test]
 fn a_client_certificate_is_optional_but_must_be_valid() {
     let (ca, clients, other) = (Authority::new(), Authority::new(), Authority::new());
-    let builder = Server::builder().tls(&ca.issue("server", &["localhost"]));
+    let directory = directory(POLICY);
+    let builder = server(&directory).admin_secret(directory.path()).tls(&ca.issue("server", &["localhost"]));
     let server = builder.arg("--tls-client-ca").arg(clients.root_file()).admin().start();
     let handshake = |config: &Arc<ClientConfig>| {
         let mut stream = connect(server.addr(), config);
@@ -30,7 +33,7 @@ fn a_client_certificate_is_optional_but_must_be_valid() {
     let [trusted, foreign] =
         [&clients, &other].map(|issuer| ca.client_config_with(&issuer.issue("web", &["web"])));
     let mut session = Raw::connect_tls(server.addr(), "localhost", Arc::clone(&trusted));
-    session.handshake(b"", false);
+    session.handshake(&secret("shop"), false);
     assert_eq!(handshake(&trusted), Some(HandshakeKind::Full), "resumption would skip the expiry check");
     assert!(handshake(&ca.client_config()).is_some() && handshake(&foreign).is_none());
     server.wait_log("check the client certificate against --tls-client-ca");
@@ -40,7 +43,7 @@ fn a_client_certificate_is_optional_but_must_be_valid() {
     server.signal(Signal::HUP);
     server.wait_log("reloaded");
     assert!(handshake(&foreign).is_some() && handshake(&trusted).is_none());
-    session.acquire_and_release("k");
+    session.acquire_and_release("shop/k");
 }
 
 #[test]
@@ -52,11 +55,16 @@ fn invalid_certificate_settings_prevent_startup() {
     let data = tempfile::tempdir().unwrap();
     let node = ["--cluster", &members, "--slot", "a", "--data-dir", data.path().to_str().unwrap()];
     let peer_tls = ["--peer-tls-cert", cert, "--peer-tls-key", key, "--peer-tls-ca", root];
-    let node = Server::builder().env("TICKETING_PEER_SECRET", PEER_SECRET).args(node).args(peer_tls);
+    let tenants = directory(POLICY);
+    let node = server(&tenants).env("TICKETING_PEER_SECRET", PEER_SECRET).args(node).args(peer_tls);
     let admin = || Server::builder().admin();
     for (builder, expected) in [
         (admin().args(["--tls-client-ca", root]), "--tls-client-ca needs --tls-cert"),
-        (admin().tls(&identity).args(["--tls-client-ca", key]), &format!("--tls-client-ca: {key}: ")),
+        (admin().tls(&identity).args(["--tls-client-ca", root]), "certificate_san"),
+        (
+            server(&tenants).tls(&identity).args(["--tls-client-ca", key]),
+            &format!("--tls-client-ca: {key}: "),
+        ),
         (node.tls(&identity).args(["--tls-client-ca", root]), "contains a CA of --peer-tls-ca"),
         (admin().args(["--admin-tls-cert", cert]), "--admin-tls-cert needs --admin-tls-key"),
         (

@@ -100,7 +100,7 @@ fn a_replaced_secret_that_misses_a_node_is_reported_until_it_has_it() {
 
 #[test]
 fn the_log_names_the_cause_of_an_unsupported_chain() {
-    let (directory, authority) = (tempfile::tempdir().unwrap(), Authority::new());
+    let (directory, authority) = (directory(POLICY), Authority::new());
     let file = |name: &str, contents: String| {
         fs::write(directory.path().join(name), contents).unwrap();
         directory.path().join(name)
@@ -120,7 +120,7 @@ fn the_log_names_the_cause_of_an_unsupported_chain() {
     let config =
         authority.client_config_with(&Identity { certificate, key: file("web.key", key.serialize_pem()) });
 
-    let server = Server::builder().tls(&authority.issue("server", &["localhost"]));
+    let server = server(&directory).tls(&authority.issue("server", &["localhost"]));
     let server = server.arg("--tls-client-ca").arg(file("ca.pem", ca.pem())).start();
     let mut client = Raw::connect_tls(server.addr(), "localhost", config);
     // The server may reject the certificate before or after this write.

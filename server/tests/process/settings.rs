@@ -43,13 +43,17 @@ fn every_form_of_the_removed_init_setting_prevents_the_start() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("server.toml");
     fs::write(&file, "in-memory = true\ninit = true").unwrap();
-    for (server, expected) in [
-        (Server::builder().arg("--init"), "'--init'"),
-        (Server::builder().arg("--config").arg(&file), "unknown field `init`"),
-        (Server::builder().env("TICKETING_INIT", "true"), "`ticketing-server init`"),
+    for (server, name) in [
+        (Server::builder().arg("--init"), "--init"),
+        (Server::builder().arg("--init=true"), "--init"),
+        (Server::builder().arg("--config").arg(&file), "line 2: `init`"),
+        (Server::builder().env("TICKETING_INIT", "true"), "TICKETING_INIT"),
     ] {
         let (status, log) = server.try_start().unwrap_err();
-        assert!(status.code() == Some(2) && log.contains(expected), "{log}");
+        assert!(
+            status.code() == Some(2) && log.contains(name) && log.contains("`ticketing-server init`"),
+            "{log}"
+        );
     }
 }
 
@@ -381,7 +385,9 @@ fn a_placeholder_or_a_path_in_a_variable_is_rejected() {
     let members = "a=127.0.0.1:1@127.0.0.1:2,b=127.0.0.1:3@127.0.0.1:4,c=127.0.0.1:5@127.0.0.1:6";
     let node = Server::builder().args(["--cluster", members, "--slot", "a", "--peer-listen", "127.0.0.1:0"]);
     for (server, name) in [(Server::builder(), "TICKETING_CLIENT_SECRET"), (node, "TICKETING_PEER_SECRET")] {
-        for value in ["$(openssl rand -base64 32)", env!("CARGO_BIN_EXE_ticketing-server")] {
+        for value in
+            ["$(openssl rand -base64 32)", "/missing/secrets/lock", env!("CARGO_BIN_EXE_ticketing-server")]
+        {
             let (_, log) = server.clone().env(name, value).try_start().unwrap_err();
             assert!(log.contains(&format!("error: {name}: the secret is")) && !log.contains(value), "{log}");
         }

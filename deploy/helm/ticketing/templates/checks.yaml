@@ -7,6 +7,9 @@
 {{- if and .Values.tls.clientCASecret (not .Values.tls.serverSecret) }}
   {{- fail "tls.clientCASecret requires tls.serverSecret" }}
 {{- end }}
+{{- if and .Values.tls.clientCASecret (not .Values.tenantsSecret) }}
+  {{- fail "tls.clientCASecret requires tenantsSecret, because a client may omit its certificate unless its credential sets certificate_san" }}
+{{- end }}
 {{- if hasKey (.Values.podLabels | default dict) "app.kubernetes.io/name" }}
   {{- fail "podLabels cannot set app.kubernetes.io/name, because that label selects the nodes: remove it" }}
 {{- end }}
