@@ -21,11 +21,12 @@ pub(crate) fn engine(config: &ValidSettings) -> Result<ticketing_engine::Config,
 
 /// A decider without a log, and the status to announce to clients. Successive runs share one
 /// fencing domain, and their tokens increase with the wall clock.
-pub(crate) fn in_memory(engine: ticketing_engine::Config) -> (Decider, Status) {
-    let config = ticketing_engine::Config { next_token: wall_clock_token().max(engine.next_token), ..engine };
+pub(crate) fn in_memory(engine: ticketing_engine::Config) -> Result<(Decider, Status), StartError> {
+    let config =
+        ticketing_engine::Config { next_token: wall_clock_token()?.max(engine.next_token), ..engine };
     let mut decider = Decider::new(config);
     decider.begin_epoch(0, Epoch { term: 0, run: 0 }, Engine::new(config));
-    (decider, Status { domain: Some(Domain::default()), node: None, leader: Leader::Local })
+    Ok((decider, Status { domain: Some(Domain::default()), node: None, leader: Leader::Local }))
 }
 
 pub(crate) fn random<const BYTES: usize>() -> Result<[u8; BYTES], StartError> {

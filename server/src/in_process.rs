@@ -125,7 +125,7 @@ pub(crate) fn assemble<I>(
     interceptor: I,
 ) -> Result<(Shared, Driver<Infallible, I>), Box<dyn std::error::Error + Send + Sync>> {
     let engine = engine(config)?;
-    let (decider, status) = in_memory(engine);
+    let (decider, status) = in_memory(engine)?;
     let run = Some(u32::from_ne_bytes(random()?));
     let (shared, inbox) = Shared::new(config, Credentials::load_blocking(config)?, clock, status, run);
     let driver = Driver {

@@ -23,9 +23,9 @@ pub(crate) struct Mode {
 
 impl Mode {
     /// A standalone server without a data directory.
-    pub(crate) fn in_memory(engine: ticketing_engine::Config) -> Self {
-        let (decider, status) = in_memory(engine);
-        Self { decider, commit: Commit::Memory, status }
+    pub(crate) fn in_memory(engine: ticketing_engine::Config) -> Result<Self, StartError> {
+        let (decider, status) = in_memory(engine)?;
+        Ok(Self { decider, commit: Commit::Memory, status })
     }
 
     /// A standalone server that persists every change before acknowledging it.

@@ -1,6 +1,7 @@
 //! Server startup and shutdown.
 
 mod client_port;
+mod grace;
 mod reload;
 mod restart;
 mod runtime;
@@ -220,7 +221,7 @@ impl Instance {
         let mode = match (member, &config.data_dir) {
             (Some((membership, peer)), _) => Mode::member(membership, peer, &config, engine).await?,
             (None, Some(directory)) => Mode::durable(directory, &config, engine).await?,
-            (None, None) => Mode::in_memory(engine),
+            (None, None) => Mode::in_memory(engine)?,
         };
 
         let (clients, client_addr) = bind_low_latency("listen", config.listen)?;
@@ -229,7 +230,7 @@ impl Instance {
 
         let run = if config.cluster.is_none() { Some(u32::from_ne_bytes(random()?)) } else { None };
         let (shared, inbox) = Shared::new(&config, credentials, Clock::SYSTEM, mode.status.clone(), run);
-        let (shared, grace) = (Arc::new(Shared { _stop_guard: stop_guard, ..shared }), config.restart_grace);
+        let shared = Arc::new(Shared { _stop_guard: stop_guard, ..shared });
 
         let mut tls_runtime = None;
         if config.tls.is_some() {
@@ -239,8 +240,8 @@ impl Instance {
             tls_runtime = Some(runtime);
         }
 
-        let event_log = start_history(&config, &shared)?;
         let published = Published::new(Arc::clone(&shared.counters.busy));
+        let event_log = start_history(&config, &shared, &published)?;
         let archiver = Archiver::start(&shared, &published);
         let (expired, expired_receiver) = expired_leases::channel();
         log_start(&config, mode.status.domain);
@@ -284,6 +285,7 @@ impl Instance {
             }
         }
 
+        grace::start(&shared, config.restart_grace, cluster.as_ref());
         let listener = tokio::spawn(once_open(is_open.clone(), listener::run(clients, Arc::clone(&shared))));
         let disk_space = disk_space::watch(config.data_dir.clone());
         let admin = admin.map(|(socket, _)| {
@@ -294,7 +296,7 @@ impl Instance {
                 has_peers,
                 listener: listener.abort_handle(),
                 started: Instant::now(),
-                restart_grace: grace,
+                restart_grace: config.restart_grace,
                 scan_permit: Arc::new(Semaphore::new(1)),
                 listings: Listings::default(),
                 history_permit: Arc::new(Semaphore::new(1)),
@@ -309,9 +311,6 @@ impl Instance {
 
         let reload = Arc::new(Notify::new());
         tokio::spawn(reload::run(Arc::clone(&shared), cluster.clone(), Arc::clone(&reload)));
-        if !grace.is_zero() {
-            tokio::spawn(end_grace(Arc::clone(&shared), grace));
-        }
 
         Ok(Self {
             client_addr,
@@ -433,13 +432,18 @@ async fn once_open(mut is_open: watch::Receiver<bool>, serve: impl Future<Output
 }
 
 /// Starts the tasks of the history. Returns the writer of the event log, if there is one.
-fn start_history(config: &ValidSettings, shared: &Arc<Shared>) -> Result<Option<Writer>, StartError> {
+fn start_history(
+    config: &ValidSettings,
+    shared: &Arc<Shared>,
+    published: &Published,
+) -> Result<Option<Writer>, StartError> {
     shared.addresses.enable_sweeps();
     tokio::spawn(sweep::run(Arc::clone(shared)));
     let Some((path, queue)) = config.event_log.as_ref().zip(shared.history.event_log.clone()) else {
         return Ok(None);
     };
-    Writer::start(path, queue, Arc::clone(shared)).map(Some).map_err(|error| {
+    let writer = Writer::start(path, config.data_dir.clone(), queue, Arc::clone(shared), published.clone());
+    writer.map(Some).map_err(|error| {
         let advice = "Use a file in an existing, writable directory, or a named pipe";
         let message = format!("--event-log {}: cannot open: {error}. {advice}", path.display());
         ticketing_cluster::StartError::Failed(message).into()
@@ -463,21 +467,6 @@ fn log_start(config: &ValidSettings, domain: Option<Domain>) {
         && !config.listen.ip().is_loopback()
     {
         warn!(listen = %config.listen, "accepting remote clients without a client secret");
-    }
-}
-
-async fn end_grace(shared: Arc<Shared>, grace: Duration) {
-    info!(seconds = grace.as_secs(), "restart grace period started: waiting for old leases to expire");
-    sleep(grace).await;
-    let ended = shared.phase.send_if_modified(|phase| {
-        let ends = *phase == Phase::Grace;
-        if ends {
-            *phase = Phase::Serving;
-        }
-        ends
-    });
-    if ended {
-        info!("restart grace period ended: serving");
     }
 }
 

@@ -91,13 +91,12 @@ impl Shared {
             // The channel is empty, so the quotas precede every request.
             let _ = driver.try_send(Message::Quotas(Arc::clone(&policy.quotas)));
         }
-        let phase = if config.restart_grace.is_zero() { Phase::Serving } else { Phase::Grace };
         let shared = Self {
             clock,
             limits: config.limits,
             counters: Arc::default(),
             credentials,
-            phase: watch::Sender::new(phase),
+            phase: watch::Sender::new(Phase::Serving),
             status: watch::Sender::new(status),
             advertise: config.advertise.clone(),
             driver,

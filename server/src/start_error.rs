@@ -32,6 +32,9 @@ pub enum StartError {
     /// The peer secret or certificates are unreadable or invalid.
     #[error(transparent)]
     Peer(#[from] PeerConfigError),
+    /// The clock cannot provide the first token of an in-memory server.
+    #[error(transparent)]
+    Clock(#[from] ticketing_cluster::WrongClock),
     /// The system's random number generator failed.
     #[error("cannot obtain random bytes from the system: {0}")]
     Random(getrandom::Error),

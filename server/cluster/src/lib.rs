@@ -95,7 +95,7 @@ pub use types::degradation::Degradation;
 pub use types::histogram::{Histogram, HistogramSnapshot};
 pub use types::slots::{BadSlots, MAX_ADDRESS_BYTES, Slot, Slots, is_address, is_name};
 pub use types::timing::{BadRoundTrip, ENGINE_INTERVAL, RESTART_GRACE_SECS, Timing};
-pub use types::tokens::{MAX_TOKEN_FLOOR, wall_clock_token};
+pub use types::tokens::{MAX_TOKEN_FLOOR, WrongClock, wall_clock_token};
 #[cfg(feature = "raft")]
 pub use {
     lifecycle::init::Init,

@@ -1,10 +1,10 @@
 //! The thread that writes notable holds to the files. Nothing waits for it, except a stop of the server, briefly.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
-use std::{fs, io, thread};
+use std::{io, thread};
 
 use ticketing_engine::HoldEvent;
 use tokio::time::{sleep, timeout};
@@ -16,10 +16,9 @@ use crate::history::files::{Archive, MAX_BYTES, push_hold};
 use crate::history::hold::Hold;
 use crate::history::layout::Layout;
 use crate::history::ring::{UnsavedHolds, in_wall_time};
+use crate::history::space::{MIB, free_bytes, log_bytes, reserved_bytes, reserved_error, size_of_files};
 use crate::history::starts::Starts;
 use crate::shared::Shared;
-
-const MIB: u64 = 1 << 20;
 
 /// The pause after a write, so that holds accumulate and the driver rarely wakes the thread.
 const LINGER: Duration = Duration::from_millis(10);
@@ -33,9 +32,6 @@ const MANIFEST_INTERVAL: Duration = Duration::from_secs(2);
 
 /// How long a shutdown waits for the last write.
 const FLUSH_TIMEOUT: Duration = Duration::from_millis(500);
-
-/// The peak size of the log and its snapshots: without locks, and for each lock with the longest key.
-const LOG_PEAK_BYTES: (u64, u64) = (96 * MIB, 512);
 
 /// The files may always have this size, which is too small to matter to the log.
 const MIN_BYTES: u64 = MIB / 4;
@@ -206,7 +202,7 @@ impl<'a> Saver<'a> {
                 self.archive.append(tenant, &lines, (first, last), limit)
             } else {
                 self.archive.lose(tenant, first, last);
-                Err(io::Error::other("the remaining disk space is reserved for the WAL"))
+                Err(reserved_error())
             };
             self.report(written);
             self.appended += lines.len() as u64;
@@ -230,7 +226,7 @@ impl<'a> Saver<'a> {
 
     fn enforce_limit(&mut self) {
         let engine = self.published.read().engine;
-        let [log, own] = ["node", "history"].map(|name| size_of_files(&self.data_dir.join(name)));
+        let (log, own) = (log_bytes(&self.data_dir), size_of_files(&self.data_dir.join("history")));
         let free = free_bytes(&self.data_dir);
         self.space = (limit(free.saturating_add(own), log, engine.holders), free >= MIN_FREE_BYTES);
         // Leaves room for what is appended before the next call.
@@ -252,27 +248,9 @@ impl<'a> Saver<'a> {
     }
 }
 
-/// The size limit of the files: a quarter of the space that the log cannot need. The log grows faster than files
-/// are deleted, so its peak is reserved in advance.
+/// The size limit of the files: a quarter of the space that the log cannot need.
 fn limit(available: u64, log_bytes: u64, locks: u64) -> u64 {
-    let peak = LOG_PEAK_BYTES.0.saturating_add(locks.saturating_mul(LOG_PEAK_BYTES.1));
-    let reserved = peak.saturating_sub(log_bytes).max(2 * MIN_FREE_BYTES);
-    (available.saturating_sub(reserved) / 4).clamp(MIN_BYTES, MAX_BYTES)
-}
-
-fn size_of_files(directory: &Path) -> u64 {
-    let files = fs::read_dir(directory).into_iter().flatten().filter_map(|entry| entry.ok()?.metadata().ok());
-    files.fold(0, |total, file| total.saturating_add(file.len().div_ceil(4096).saturating_mul(4096)))
-}
-
-#[cfg(unix)]
-fn free_bytes(directory: &Path) -> u64 {
-    rustix::fs::statvfs(directory).map_or(u64::MAX, |stats| stats.f_bavail.saturating_mul(stats.f_frsize))
-}
-
-#[cfg(not(unix))]
-const fn free_bytes(_: &Path) -> u64 {
-    u64::MAX
+    (available.saturating_sub(reserved_bytes(log_bytes, locks)) / 4).clamp(MIN_BYTES, MAX_BYTES)
 }
 
 #[cfg(test)]

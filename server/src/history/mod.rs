@@ -25,6 +25,8 @@ pub(crate) mod search;
 #[cfg(feature = "full")]
 mod sink;
 #[cfg(feature = "full")]
+mod space;
+#[cfg(feature = "full")]
 mod starts;
 #[cfg(feature = "full")]
 pub(crate) mod sweep;

@@ -4,10 +4,14 @@ use std::fs::{self, File, Metadata};
 use std::io::{self, ErrorKind, Read as _, Seek as _, SeekFrom, Write as _};
 use std::path::{Path, PathBuf};
 
+use crate::history::space::check_growth;
+
 /// The destination of the lines.
 #[derive(Debug)]
 pub(crate) struct Sink {
     path: PathBuf,
+    /// The data directory, whose volume the file must not fill.
+    data_dir: Option<PathBuf>,
     /// `None` after an error or a rotation, and while a pipe has no reader.
     file: Option<File>,
 }
@@ -15,12 +19,12 @@ pub(crate) struct Sink {
 impl Sink {
     /// # Errors
     /// If the path cannot be opened. A pipe may get its reader later.
-    pub(crate) fn open(path: &Path) -> io::Result<Self> {
+    pub(crate) fn open(path: &Path, data_dir: Option<PathBuf>) -> io::Result<Self> {
         let file = match open(path) {
             Err(error) if error.kind() == ErrorKind::BrokenPipe => None,
             file => Some(file?),
         };
-        Ok(Self { path: path.to_owned(), file })
+        Ok(Self { path: path.to_owned(), data_dir, file })
     }
 
     /// Closes the file if it has been renamed or deleted. The next write opens the path again.
@@ -30,11 +34,13 @@ impl Sink {
     }
 
     /// Writes some of `lines` from offset `done`, and advances that. After an error, `done` is at the start
-    /// of the first incomplete line.
-    pub(crate) fn write(&mut self, lines: &[u8], done: &mut usize) -> io::Result<()> {
+    /// of the first incomplete line. The number of held `locks` determines the space that the WAL needs, and a
+    /// write into that space fails as it would on a full disk.
+    pub(crate) fn write(&mut self, lines: &[u8], done: &mut usize, locks: u64) -> io::Result<()> {
         let (written, rest) = lines.split_at(*done);
         let mut file = self.file.take().map_or_else(|| open(&self.path), Ok)?;
-        match file.write(rest) {
+        let check = |data_dir| check_growth(&file, rest.len() as u64, data_dir, locks);
+        match self.data_dir.as_deref().map_or(Ok(()), check).and_then(|()| file.write(rest)) {
             Ok(bytes) => *done += bytes,
             Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) => {
                 wait_writable(&file);
@@ -77,7 +83,7 @@ fn open_for_append(path: &Path) -> io::Result<File> {
     use rustix::fs::{Mode, OFlags};
     // Without `NONBLOCK`, opening a pipe would wait for its reader.
     let flags = OFlags::WRONLY | OFlags::APPEND | OFlags::CREATE | OFlags::NONBLOCK | OFlags::CLOEXEC;
-    match rustix::fs::open(path, flags, Mode::from_raw_mode(0o640)) {
+    match rustix::fs::open(path, flags, Mode::from_raw_mode(0o600)) {
         Err(rustix::io::Errno::NXIO) if fs::metadata(path)?.file_type().is_fifo() => {
             Err(io::Error::new(ErrorKind::BrokenPipe, "the pipe has no reader"))
         }

@@ -6,7 +6,7 @@ use crate::engine::in_memory;
 
 /// The grant and the release of `key` on connection 1.
 pub(crate) fn hold(key: &str, from: Nanos, to: Nanos) -> HoldEvents {
-    let ((mut decider, _), key) = (in_memory(Config::default()), key.as_bytes());
+    let ((mut decider, _), key) = (in_memory(Config::default()).unwrap(), key.as_bytes());
     decider.set_recording(Recording::All);
     let token = decider.next_token();
     let acquire =

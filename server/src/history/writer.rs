@@ -1,6 +1,6 @@
 //! The event log's writer thread, and the watchdog that reports when it stalls.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -9,6 +9,7 @@ use std::{io, thread};
 use tokio::time::{sleep, timeout};
 use tracing::{error, info, warn};
 
+use crate::driver::Published;
 use crate::history::format::format;
 use crate::history::queue::EventQueue;
 use crate::history::sink::Sink;
@@ -39,12 +40,18 @@ pub(crate) struct Writer {
 impl Writer {
     /// # Errors
     /// If the file cannot be opened or the thread cannot start.
-    pub(crate) fn start(path: &Path, queue: Arc<EventQueue>, shared: Arc<Shared>) -> io::Result<Self> {
-        let (sink, is_stopping) = (Sink::open(path)?, Arc::<AtomicBool>::default());
+    pub(crate) fn start(
+        path: &Path,
+        data_dir: Option<PathBuf>,
+        queue: Arc<EventQueue>,
+        shared: Arc<Shared>,
+        published: Published,
+    ) -> io::Result<Self> {
+        let (sink, is_stopping) = (Sink::open(path, data_dir)?, Arc::<AtomicBool>::default());
         let writer = Self { queue: Arc::clone(&queue), is_stopping: Arc::clone(&is_stopping) };
         tokio::spawn(watch(Arc::clone(&queue)));
         let thread = thread::Builder::new().name("event-log".into());
-        let thread = thread.spawn(move || run(sink, &queue, &shared, &is_stopping))?;
+        let thread = thread.spawn(move || run(sink, &queue, &shared, &published, &is_stopping))?;
         writer.queue.writer.get_or_init(|| thread.thread().clone());
         Ok(writer)
     }
@@ -69,7 +76,7 @@ impl Drop for Writer {
     }
 }
 
-fn run(mut sink: Sink, queue: &EventQueue, shared: &Shared, is_stopping: &AtomicBool) {
+fn run(mut sink: Sink, queue: &EventQueue, shared: &Shared, published: &Published, is_stopping: &AtomicBool) {
     let (mut lines, mut checked) = (Vec::new(), Instant::now());
     loop {
         if checked.elapsed() >= CHECK_INTERVAL {
@@ -87,7 +94,7 @@ fn run(mut sink: Sink, queue: &EventQueue, shared: &Shared, is_stopping: &Atomic
         format(&entry, shared.clock.wall(), &shared.addresses, &mut lines);
         let count = entry.records().len().max(1);
         queue.recycle(entry);
-        if !write_all(&mut sink, &lines, is_stopping) {
+        if !write_all(&mut sink, &lines, published, is_stopping) {
             return;
         }
         queue.written.add(count as u64);
@@ -99,11 +106,11 @@ fn run(mut sink: Sink, queue: &EventQueue, shared: &Shared, is_stopping: &Atomic
 
 /// Retries until the lines are written, so that events are dropped only at the queue, which counts them.
 /// Returns `false` if the server stops first.
-fn write_all(sink: &mut Sink, lines: &[u8], is_stopping: &AtomicBool) -> bool {
+fn write_all(sink: &mut Sink, lines: &[u8], published: &Published, is_stopping: &AtomicBool) -> bool {
     let (mut done, mut last_error) = (0, None);
     while done < lines.len() {
-        let before = done;
-        if let Err(error) = sink.write(lines, &mut done) {
+        let (before, locks) = (done, published.read().engine.holders);
+        if let Err(error) = sink.write(lines, &mut done, locks) {
             if last_error.replace(error.kind()) != last_error {
                 error!(%error, "cannot write the event log; retrying");
             }

@@ -3,6 +3,7 @@
 use std::fs::{self, File};
 use std::io::{BufRead as _, BufReader};
 use std::os::fd::OwnedFd;
+use std::os::unix::fs::PermissionsExt as _;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -76,6 +77,15 @@ fn the_event_log_has_the_selected_keys_and_is_complete_after_a_shutdown() {
         [&events[3]["value"], &events[3]["token"], &events[5]["key"]],
         ["host:80", &token.to_string(), "b/k"]
     );
+}
+
+#[test]
+fn the_event_log_has_the_documented_mode() {
+    let (_directory, path, server) = with_event_log();
+    let _server = server.start();
+    let mode = fs::metadata(path).unwrap().permissions().mode() & 0o777;
+    let manual = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/operations/history.md");
+    assert!(fs::read_to_string(manual).unwrap().contains(&format!("mode 0{mode:o}")), "{mode:o}");
 }
 
 #[test]

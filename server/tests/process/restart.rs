@@ -2,6 +2,8 @@
 
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
 mod disk_faults;
+#[cfg(all(target_os = "linux", target_env = "gnu"))]
+mod wrong_clock;
 
 use std::fs;
 use std::path::Path;
@@ -55,6 +57,32 @@ fn data_directory_preserves_grants_and_releases() {
     // The recovered lease still expires.
     raw.acquire("brief", 6, 10, 10);
     raw.expect_granted("brief", 6);
+}
+
+#[test]
+fn the_restart_grace_applies_only_until_the_directory_has_granted_a_lock() {
+    let directory = tempfile::tempdir().unwrap();
+    // A floor raises the next token, but is no grant.
+    let builder = Server::builder().data_dir(directory.path()).args(["--token-floor", "7"]).admin();
+    let with_grace = builder.clone().args(["--restart-grace", "250"]);
+    for signal in [Signal::KILL, Signal::TERM, Signal::KILL] {
+        let mut server = with_grace.start();
+        assert!(Raw::connect(server.addr()).greet(b"", false).unwrap_err().contains("not_active"));
+        server.signal(signal);
+        server.wait_exit();
+    }
+
+    let server = builder.start();
+    let token = Raw::open(server.addr()).take("k", 1, 250);
+    server.kill();
+    let server = with_grace.start();
+    server.wait_log("skipping the restart grace period");
+    assert_eq!(server.admin_get("/readyz").0, 200);
+    Raw::open(server.addr()).release_held("k", token);
+    server.kill();
+    // The directory is intact even if it holds no lock.
+    let server = with_grace.start();
+    Raw::open(server.addr()).acquire_and_release("k");
 }
 
 fn copy(from: &Path, to: &Path) {

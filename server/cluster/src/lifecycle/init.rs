@@ -228,7 +228,7 @@ impl Init {
         if floor > MAX_TOKEN_FLOOR {
             return Err(InitError::TokenFloor(floor));
         }
-        let first_token = wall_clock_token().max(floor.saturating_add(1));
+        let first_token = wall_clock_token()?.max(floor.saturating_add(1));
         Ok(Form {
             cluster,
             first_token: if fault!(NewClusterReusesTokens) { 1 } else { first_token },

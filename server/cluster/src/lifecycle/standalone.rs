@@ -38,7 +38,8 @@ impl Cluster {
     /// permanent cluster ID (the fencing domain), and its tokens start at the wall clock.
     ///
     /// # Errors
-    /// [`StartError`] if the data directory is unusable. The directory is left unchanged.
+    /// [`StartError`] if the data directory is unusable, or if it is new and the clock is beyond 2109. No data is
+    /// changed.
     pub async fn standalone(standalone: StandaloneConfig) -> Result<Self, StartError> {
         Self::standalone_with_log_memory(standalone, crate::types::config::LOG_MEMORY).await
     }
@@ -85,7 +86,7 @@ fn open_or_create(data_dir: &DataDir, config: &Config) -> Result<Option<OpenedNo
     let incarnation = random().map_err(DataDirError::Random)?;
     let form = Form {
         cluster: random().map_err(DataDirError::Random)?.max(1),
-        first_token: wall_clock_token(),
+        first_token: wall_clock_token()?,
         founders: vec![Founder { incarnation, member: member.clone() }],
         ..Form::default()
     };

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use ticketing_peer::ClusterId;
 
 use crate::types::raft::NodeId;
+use crate::types::tokens::WrongClock;
 
 /// The reason why a data directory is unusable. The directory is left unchanged.
 #[derive(Debug, thiserror::Error)]
@@ -112,6 +113,9 @@ pub enum DataDirError {
         /// The node ID.
         node: NodeId,
     },
+    /// The clock cannot provide the first token of a new directory.
+    #[error(transparent)]
+    Clock(#[from] WrongClock),
     /// The system's random number generator failed.
     #[error("cannot generate random bytes: {0}")]
     Random(getrandom::Error),

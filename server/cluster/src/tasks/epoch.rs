@@ -15,7 +15,7 @@ use crate::node::{Cluster, Inner, Running, lock};
 use crate::state::observer::RESTORE_OBSERVER;
 use crate::types::cluster_state::{Leader, Stage};
 use crate::types::raft::Command;
-use crate::types::tokens::{first_token_of_epoch, wall_clock_token};
+use crate::types::tokens::wall_clock_token;
 
 /// Delay between attempts. openraft rejects writes until a new leader has heard from a quorum.
 const RETRY: Duration = Duration::from_millis(5);
@@ -151,8 +151,10 @@ async fn start_epoch(inner: &Inner, running: &Running, term: u64) {
 async fn propose(running: &Running, epoch: Epoch) -> bool {
     // The first leader is a founder.
     let first_token = running.form.as_ref().map_or(1, |form| form.first_token);
-    let clock = if fault!(NewClusterReusesTokens) { 0 } else { wall_clock_token() };
-    let first_token = first_token_of_epoch(first_token, clock);
+    // No node can detect that the directories were restored from a copy, so an epoch skips every token that could
+    // have been issued since. A wrong clock is ignored, because the log keeps the tokens increasing without it.
+    let clock = if fault!(NewClusterReusesTokens) { 0 } else { wall_clock_token().unwrap_or(0) };
+    let first_token = first_token.max(clock);
     let Epoch { term, run } = epoch;
     running.write(term, Command::Epoch { term, run, first_token }).await
 }

@@ -55,7 +55,7 @@ fn each_epoch_starts_at_the_wall_clock() {
         harness.node(harness.leader().0).cluster.replica().unwrap().progress().first_token
     };
     let earlier = first_token(&harness);
-    let clock = eventually("the clock has advanced", || Some(wall_clock_token()).filter(|&it| it > earlier));
+    let clock = eventually("the clock has advanced", || wall_clock_token().ok().filter(|&it| it > earlier));
     harness.kill(harness.leader().0);
     assert!(first_token(&harness) >= clock);
 }

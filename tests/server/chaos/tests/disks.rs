@@ -5,7 +5,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use ticketing_chaos::{Cluster, ClusterBuilder, FaultyDisk, Host, Load, Scrapes};
-use ticketing_test_support::{Server, Signal, wait_until, wire};
+use ticketing_test_support::{Raw, Server, Signal, wait_until, wire};
 
 use super::client::Client;
 use super::{TIMEOUT, assert_leader_stayed, finish_and_check, load};
@@ -89,6 +89,39 @@ fn a_disk_is_nearly_full() {
     scrapes.assert_fires("TicketingDiskNearlyFull");
     std::fs::remove_file(dir.path().join("filler")).unwrap();
     wait_until("the warning ends", TIMEOUT, || !is_reported());
+}
+
+/// The event log stops at the space that the WAL needs, and resumes when the operator frees space.
+#[test]
+#[ignore = "requires root to mount a tmpfs"]
+fn the_event_log_cannot_fill_the_data_volume() {
+    let dir = tempfile::tempdir().unwrap();
+    let _small = Mounted::new(dir.path(), "size=128m");
+    let (events, filler) = (dir.path().join("events.jsonl"), dir.path().join("filler"));
+    // The reserve is 96 MiB, so this leaves less than 2 MiB for events.
+    std::fs::write(&filler, vec![1; 30 << 20]).unwrap();
+    let builder = Server::builder().data_dir(&dir.path().join("data")).admin();
+    let server = builder.arg("--event-log").arg(&events).start();
+    let mut client = Raw::open(server.addr());
+    let keys: Vec<_> = (0..1000).map(|number| format!("{number:0128}")).collect();
+    wait_until("events are dropped", 2 * TIMEOUT, || {
+        client.send(keys.iter().flat_map(|key| wire::acquire(key, 1, 0, 250)).collect::<Vec<_>>());
+        let releases = keys.iter().flat_map(|key| wire::release(key, client.expect_granted(key, 1)));
+        let releases: Vec<_> = releases.collect();
+        client.send(releases);
+        keys.iter().for_each(|_| drop(client.read()));
+        server.metric("ticketing_event_log_dropped_total") > Some(0.0)
+    });
+    server.wait_log("the remaining disk space is reserved for the WAL");
+    let before = std::fs::read(&events).unwrap();
+    assert!(before.ends_with(b"\n") && before.len() < 2 << 20, "{} bytes", before.len());
+    client.acquire_and_release("k");
+
+    std::fs::remove_file(filler).unwrap();
+    wait_until("the log resumes", TIMEOUT, || {
+        std::fs::metadata(&events).unwrap().len() > before.len() as u64
+    });
+    assert!(std::fs::read(&events).unwrap().starts_with(&before), "no event is deleted");
 }
 
 /// A node with a read-only data directory fails to start instead of running without state.

@@ -2,7 +2,7 @@
 
 use ticketing_peer::ClusterId;
 
-use crate::types::tokens::MAX_TOKEN_FLOOR;
+use crate::types::tokens::{MAX_TOKEN_FLOOR, WrongClock};
 
 /// The reason why cluster initialization failed.
 #[derive(Debug, thiserror::Error)]
@@ -10,6 +10,9 @@ pub enum InitError {
     /// The token floor leaves too few fencing tokens.
     #[error("token floor {0} is too high: the maximum is {MAX_TOKEN_FLOOR}")]
     TokenFloor(u64),
+    /// This machine's clock cannot provide the first token.
+    #[error(transparent)]
+    Clock(#[from] WrongClock),
     /// A member is unreachable.
     #[error(
         "node {name} is unreachable at {address}: {problem}. It must already be running, with the same peer secret and TLS settings"
