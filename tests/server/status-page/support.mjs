@@ -59,16 +59,25 @@ export function writeTenants(t, policy, secrets) {
   return directory;
 }
 
-/** Starts a standalone server with this tenants file. Its admin secret is `admin`, and `secrets` are further files. */
-export async function startWithTenants(t, policy, secrets) {
-  const cwd = writeTenants(t, policy, secrets);
-  const args = ['--listen', '127.0.0.1:0', '--admin', '127.0.0.1:0', '--tenants-file', 'tenants.toml', '--admin-secret-file', 'admin'];
-  const child = spawn(path.join(built, 'ticketing-server'), ['--in-memory', ...args], { cwd, stdio: ['ignore', 'ignore', 'pipe'] });
+/** Starts a standalone server in the directory `cwd`. */
+async function startServer(t, cwd, ...flags) {
+  const args = ['--in-memory', '--listen', '127.0.0.1:0', '--admin', '127.0.0.1:0', ...flags];
+  const child = spawn(path.join(built, 'ticketing-server'), args, { cwd, stdio: ['ignore', 'ignore', 'pipe'] });
   t.after(() => child.kill('SIGKILL'));
   let log = '';
   child.stderr.on('data', (text) => (log += text));
   const [, clients, admin] = await until('the server listens', () => /listening.* client=(\S+).* admin=(\S+)\s/.exec(log));
-  return { clients, admin: `http://${admin}`, secretFile: (name) => path.join(cwd, name) };
+  return { clients, admin: `http://${admin}`, secretFile: (name) => path.join(cwd, name), reload: () => child.kill('SIGHUP') };
+}
+
+/** Starts a standalone server with this tenants file. Its admin secret is `admin`, and `secrets` are further files. */
+export function startWithTenants(t, policy, secrets) {
+  return startServer(t, writeTenants(t, policy, secrets), '--tenants-file', 'tenants.toml', '--admin-secret-file', 'admin');
+}
+
+/** Starts a standalone server whose only secret is the file `client`. */
+export function startWithClientSecret(t) {
+  return startServer(t, writeTenants(t, '', ['client']), '--client-secret-file', 'client');
 }
 
 /** Acquires a lock until its lease expires, or waits for it until the test ends. */

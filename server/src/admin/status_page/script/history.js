@@ -2,8 +2,7 @@
 // The lock history: a key's timeline and finished holds.
 
 /** The number of holds on the timeline, and in the table below it. */
-const TIMELINE_HOLDS = 50;
-const TABLE_HOLDS = 10;
+const MAX_HOLDS = 50;
 
 /** Further clients share the last lane. */
 const MAX_LANES = 8;
@@ -36,19 +35,20 @@ let pendingHistory;
 async function refreshHistory(key, holders) {
   if (!last?.locks.most_waited || key === pendingHistory) return;
   pendingHistory = key;
-  const response = await fetchLatest('history', `/history?cluster=true&limit=${TIMELINE_HOLDS}&key=${encodeURIComponent(key)}`);
+  const response = await fetchLatest('history', `/history?cluster=true&limit=${MAX_HOLDS}&key=${encodeURIComponent(key)}`);
   if (response) pendingHistory = undefined;
   if (!response || key !== shown) return;
-  const { holds, gaps, missing } = response.found ?? { holds: [], gaps: [], missing: [] };
+  const { holds, next, gaps, missing } = response.found ?? { holds: [], gaps: [], missing: [] };
   byId('history').hidden = false;
-  setText(byId('gaps'), response.problem ?? [...missing.map(missingLabel), ...gaps.slice(-MAX_GAP_LABELS).map(gapLabel)].join(' '));
-  drawTimeline([...currentHolds(holders, holds), ...holds], gaps);
-  fill('holds', holds.slice(0, TABLE_HOLDS).map(holdRow), 'No finished holds.');
+  setText(byId('holds-title'), next ? `The last ${holds.length} finished holds, newest first. For older ones, run ticketing history.` : 'Finished holds, newest first');
+  setText(byId('gaps'), [...missing.map(missingLabel), ...gaps.slice(-MAX_GAP_LABELS).map(gapLabel)].join(' '));
+  drawTimeline(response.found ? [...currentHolds(holders, holds), ...holds] : [], gaps);
+  fill('holds', holds.map(holdRow), response.found ? 'No finished holds.' : `Cannot read the history: ${response.problem}`);
 }
 
 /** Their age is known in whole seconds, so it is corrected not to overlap an exclusive hold. */
 function currentHolds(holders, finished) {
-  const ongoing = holders.slice(0, TIMELINE_HOLDS).filter(({ token }) => !finished.some((hold) => hold.token === token));
+  const ongoing = holders.slice(0, MAX_HOLDS).filter(({ token }) => !finished.some((hold) => hold.token === token));
   return ongoing.map((holder) => {
     const ends = finished.filter((hold) => !hold.shared || holder.limit === 1).map((hold) => hold.granted_at_ms + hold.held_ms);
     const granted_at_ms = Math.max(last.at_ms - 1000 * holder.held_seconds, ...ends);

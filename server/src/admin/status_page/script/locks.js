@@ -26,14 +26,15 @@ function holdersLabel(lock) {
 
 /** The locks of the last snapshot whose scan succeeded. */
 let scanned = null;
-/** The selected key, and whether it was held at the last refresh. */
+/** The selected key. */
 let shown = null;
-let isHeld = false;
+/** The key whose lock is being fetched. A response that takes longer than one refresh must not be superseded. */
+let pendingLock;
 /** The tokens of the displayed grant and of the previous one, if any. */
 let grant = null;
 let grantBefore = null;
 /** The requests in flight. A newer request of the same kind aborts the older one. */
-const inFlight = { search: new AbortController(), lock: new AbortController(), history: new AbortController() };
+const inFlight = { search: new AbortController(), lock: new AbortController(), history: new AbortController(), events: new AbortController() };
 
 /** The orders of the lock table, by their name in the URL and in `/locks`: the snapshot's list, and the direction. */
 const ORDERS = new Map([
@@ -70,7 +71,9 @@ function drawHeld(title, locks, empty) {
 function drawTopLocks() {
   if (!scanned) return;
   const { leaders, most_waited, [ORDERS.get(order()).list]: top } = scanned;
-  if (!searchText()) drawHeld(top.length < TOP_LOCKS ? 'Held locks' : `Top ${TOP_LOCKS} held locks`, top, 'No locks held.');
+  // Each holder of a shared lock counts.
+  const total = count(last.limits.find(({ setting }) => setting === 'max-held').used);
+  if (!searchText()) drawHeld(top.length < TOP_LOCKS ? 'Held locks' : `Top ${TOP_LOCKS} held locks (${total} holds in total)`, top, 'No locks held.');
   const leaderRow = (lock) => {
     const cells = [titled(lockLink(lock.key), holdersLabel(lock)), visible(lock.value), duration(lock.held_seconds), count(lock.waiters)];
     return { key: `${lock.token} ${lock.key}`, cells };
@@ -107,15 +110,18 @@ function leaseLeft({ lease_left_seconds, finished }) {
 
 const hashOf = (key) => `#lock=${encodeURIComponent(key)}`;
 
-/** Fetches `path`. Returns `null` if a newer request of this kind superseded it. */
-async function fetchLatest(kind, path) {
+/** A relative URL would inherit a password from the page's URL, which `fetch` rejects. */
+const urlOf = (path) => location.origin + path;
+
+/** Fetches `path`, and parses a successful response. Returns `null` if a newer request of this kind superseded it. */
+async function fetchLatest(kind, path, parse = JSON.parse) {
   inFlight[kind].abort();
   const { signal } = (inFlight[kind] = new AbortController());
   try {
-    const response = await fetch(path, { signal });
+    const response = await fetch(urlOf(path), { signal });
     const text = await response.text();
-    if (response.ok) return { found: JSON.parse(text) };
-    return { status: response.status, problem: text.trim() };
+    if (response.ok) return { found: parse(text) };
+    return { status: response.status, problem: text.trim() || `HTTP status ${response.status}` };
   } catch (error) {
     return signal.aborted ? null : { status: 0, problem: `the server is unreachable: ${error.message}` };
   }
@@ -163,20 +169,20 @@ function showLock(key) {
   setText(byId('lock-name'), visible(key));
   setText(byId('lock-state'), '');
   byId('lock-held').hidden = byId('history').hidden = true;
-  isHeld = true;
   refreshLock();
 }
 
-/** Refreshes the selected lock, whose holder may have changed. */
+/** Refreshes the selected key, which may have been acquired, released or passed on. */
 async function refreshLock() {
   const key = shown;
-  if (key && !isHeld) refreshHistory(key, []);
+  if (key === pendingLock) return;
+  pendingLock = key;
   // The trailing space stops the browser from normalizing `.` and `..`; the server removes it.
-  const response = key && isHeld && (await fetchLatest('lock', `/locks/${encodeURIComponent(key)}%20`));
+  const response = await fetchLatest('lock', `/locks/${encodeURIComponent(key)}%20`);
+  if (response) pendingLock = undefined;
   if (!response || key !== shown) return;
   const lock = response.found;
   refreshHistory(key, lock?.holders ?? []);
-  isHeld = response.status !== 404;
   byId('lock-held').hidden = !lock;
   if (lock && lock.token !== grant) {
     // The reason applied to the previous holder.
@@ -185,7 +191,7 @@ async function refreshLock() {
   }
   const free = `${forcedReleaseNote(grant)}Not held as of ${clock(Date.now())}.`;
   const passed = () => (grantBefore ? `${forcedReleaseNote(grantBefore) || 'The holder changed. '}Now held by ${credentialLabel(lock)}.` : '');
-  setText(byId('lock-state'), lock ? passed() : isHeld ? `Cannot read this lock: ${response.problem}` : free);
+  setText(byId('lock-state'), lock ? passed() : response.status === 404 ? free : `Cannot read this lock: ${response.problem}`);
   if (!lock) return;
   setText(byId('holder'), holdersLabel(lock));
   byId('identity').hidden = !last?.policy && !lock.credential;
@@ -209,6 +215,7 @@ async function refreshLock() {
 function drawHolders({ holders, holder_count, limit, value }) {
   byId('sharing').hidden = byId('holders').hidden = limit === 1;
   byId('one-share').hidden = holder_count < 2;
+  byId('sole-holder').hidden = holder_count > 1;
   setText(byId('holder-count'), limit === UNLIMITED ? count(holder_count) : `${count(holder_count)} of at most ${count(limit)}`);
   byId('elected').hidden = value === null;
   setText(byId('value'), visible(value ?? ''));
@@ -230,6 +237,8 @@ function drawCommand() {
   setText(byId('command'), reason ? releaseCommand({ key: shown, token: grant }, reason) : '');
   byId('command').parentElement.hidden = byId('copy').hidden = !reason;
   byId('no-reason').hidden = reason !== '';
+  byId('needs-admin-secret').hidden = !last?.has_admin_secret;
+  byId('needs-client-secret').hidden = !byId('needs-admin-secret').hidden;
 }
 
 function drawForcedReleases(releases) {

@@ -1,5 +1,5 @@
 
-// The entry point: receives a snapshot every second, and reports when the server is unreachable.
+// The entry point: receives a snapshot every second, and explains why when none arrives.
 
 /** The server counts as unreachable after this many milliseconds. A scan of many locks can take seconds. */
 const TIMEOUT_MS = 7000;
@@ -13,6 +13,7 @@ const RETRY_MS = 2000;
 /** The banner collapses a longer list of warnings, so that the locks stay on the first screen. */
 const MAX_WARNINGS = 5;
 
+/** The subscription. There is none while the page is hidden, or after the server has rejected it. */
 let events = null;
 /** The last snapshot, and when it arrived. */
 let last = null;
@@ -24,7 +25,7 @@ function follow() {
   events?.close();
   events = null;
   if (document.hidden) return;
-  events = new EventSource('/events');
+  events = new EventSource(urlOf('/events'));
   events.addEventListener('full', () => {
     markReceived();
     showNotice('warning', 'Too many viewers have this page open.', [paragraph('Updates resume when one of them closes it.')]);
@@ -42,7 +43,8 @@ function follow() {
   };
   events.onerror = () => {
     failures += 1;
-    if (failures === MAX_FAILURES) retry();
+    if (events.readyState === EventSource.CLOSED) explainRejection();
+    else if (failures === MAX_FAILURES) retry();
   };
 }
 
@@ -99,24 +101,51 @@ function showNotice(state, headline, advice, warnings = []) {
   byId('more').hidden = further.length === 0;
 }
 
-/** Reports that the server is unreachable, and reconnects. */
-function retry() {
+/** Marks everything on the page as outdated, and gives the reason. */
+function showOutage(headline, advice = []) {
   document.body.classList.add('gone');
+  showNotice('error', headline, advice);
+}
+
+const sinceLastSnapshot = () => (last ? ` since ${clock(last.at_ms)}` : '');
+
+const isOverdue = () => events !== null && (performance.now() - receivedAt > TIMEOUT_MS || failures >= MAX_FAILURES);
+
+/** After an HTTP error, the browser ends the subscription without revealing the error, so this repeats the request. */
+async function explainRejection() {
+  events = null;
+  const headline = `The server has rejected this page's requests for updates${sinceLastSnapshot()}.`;
+  showOutage(headline);
+  const response = await fetchLatest('events', '/events', String);
+  // The page has subscribed again in the meantime.
+  if (!response || events) return;
+  const reason = response.problem ? [paragraph(`Reason: ${response.problem}`)] : [];
+  // Every further attempt would prompt for the password.
+  if (response.status === 401) return showOutage(headline, [paragraph('Its password has changed. Reload the page, and enter the new one.'), ...reason]);
+  showOutage(`${headline} Reconnecting…`, reason);
+  setTimeout(resume, RETRY_MS);
+}
+
+/** Reports that no snapshot has arrived, and reconnects if the server is unreachable. */
+async function retry() {
+  const isRunning = await fetch(urlOf('/healthz'), { signal: AbortSignal.timeout(RETRY_MS) }).then(({ ok }) => ok, () => false);
+  if (!isOverdue()) return;
+  // The request is pending while the browser prompts for a password, and a new request would close the prompt.
+  if (isRunning) return showOutage(`The server is running, but no update has arrived${sinceLastSnapshot()}.`, [paragraph('It is busy, or the browser is waiting for a new password.')]);
   const others = last?.cluster?.members.filter(({ slot }) => slot !== last.cluster.own) ?? [];
-  const since = last ? ` since ${clock(last.at_ms)}` : '';
   const advice = [paragraph('Another node may be the leader now.'), ...others.flatMap((member) => directionsTo(member))];
-  showNotice('error', `The server has not responded${since}. Reconnecting…`, others.length ? advice : []);
+  showOutage(`The server has not responded${sinceLastSnapshot()}. Reconnecting…`, others.length ? advice : []);
+  follow();
+}
+
+/** Subscribes again after a pause that does not count against the server. */
+function resume() {
+  markReceived();
   follow();
 }
 
 followLocks();
 followLocation();
 follow();
-setInterval(() => {
-  const isOverdue = performance.now() - receivedAt > TIMEOUT_MS || failures >= MAX_FAILURES;
-  if (isOverdue && !document.hidden) retry();
-}, RETRY_MS);
-document.addEventListener('visibilitychange', () => {
-  receivedAt = performance.now();
-  follow();
-});
+setInterval(() => isOverdue() && retry(), RETRY_MS);
+document.addEventListener('visibilitychange', resume);

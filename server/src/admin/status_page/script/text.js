@@ -59,7 +59,8 @@ function shellWord(text) {
 
 /** The command that releases this grant, and no later one. */
 function releaseCommand({ key, token }, reason) {
-  const options = `--force --token ${token} --reason ${shellWord(reason)}${adminOption()}`;
+  // As a separate word, a reason that starts with a dash would be taken for an option.
+  const options = `--force --token ${token} --reason=${shellWord(reason)}${adminOption()}`;
   const name = shellWord(key);
   return /^-/.test(key) ? `ticketing release ${options} -- ${name}` : `ticketing release ${name} ${options}`;
 }
