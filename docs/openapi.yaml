@@ -225,8 +225,8 @@ paths:
       responses:
         "200":
           description: |
-            All metrics, in Prometheus text format 0.0.4. They contain no keys. For a caller that may list
-            locks, they name the client of the oldest running hold.
+            All metrics, in Prometheus text format 0.0.4. They contain no keys. For a caller that may open
+            the status page, they name the client of the oldest running hold.
           content:
             text/plain:
               schema: { type: string }

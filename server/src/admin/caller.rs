@@ -40,6 +40,8 @@ pub(crate) struct Caller {
     pub(super) connection: Arc<Connection>,
     /// Whether the caller authenticated with a secret.
     pub(crate) is_authenticated: bool,
+    /// Whether the caller has reached an open route without the password that the other routes require.
+    pub(crate) lacks_password: bool,
     /// A tenant's credential, which limits the caller to its keys.
     pub(crate) credential: Option<Arc<Credential>>,
 }
@@ -51,6 +53,7 @@ impl Connected<IncomingStream<'_, BoundedListener>> for Caller {
             to: stream.io().local_addr,
             connection: Arc::clone(&stream.io().connection),
             is_authenticated: false,
+            lacks_password: false,
             credential: None,
         }
     }

@@ -135,7 +135,8 @@ async fn metrics_page(
     ConnectInfo(caller): ConnectInfo<Caller>,
     headers: HeaderMap,
 ) -> impl IntoResponse {
-    let may_name_clients = caller.check(&headers).is_ok();
+    // The conditions of the status page, which shows the same names.
+    let may_name_clients = !caller.lacks_password && caller.check(&headers).is_ok();
     // Rendered off the threads that serve clients.
     let page = spawn_blocking(move || metrics::render(&admin, may_name_clients));
     match page.await {

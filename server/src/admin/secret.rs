@@ -43,11 +43,13 @@ pub(crate) async fn authenticate(State(admin): State<Admin>, mut request: Reques
         if let Some(ConnectInfo(caller)) = request.extensions_mut().get_mut::<ConnectInfo<Caller>>() {
             (caller.is_authenticated, caller.credential) = (true, credential);
         }
-    } else if current.secrets.are_needed()
-        && !OPEN_ROUTES.contains(&request.uri().path())
-        && !has_derived_password(request.headers(), &current.secrets)
-    {
-        return request_password(&request);
+    } else if current.secrets.are_needed() && !has_derived_password(request.headers(), &current.secrets) {
+        if !OPEN_ROUTES.contains(&request.uri().path()) {
+            return request_password(&request);
+        }
+        if let Some(ConnectInfo(caller)) = request.extensions_mut().get_mut::<ConnectInfo<Caller>>() {
+            caller.lacks_password = true;
+        }
     }
     next.run(request).await
 }

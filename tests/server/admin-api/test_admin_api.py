@@ -1,6 +1,7 @@
 """Servers conform to docs/openapi.yaml, and every documented response can occur."""
 
 import re
+import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -11,7 +12,7 @@ import requests
 from client import Client
 from document import API, DOCUMENT
 from schemathesis import Case
-from servers import BIN, KEY, ROOT, eventually, running
+from servers import BIN, KEY, ROOT, TIMEOUT, eventually, running
 
 OPERATOR = {"ticketing-operator": "1"}
 
@@ -148,6 +149,29 @@ def test_metrics_name_the_oldest_holder_only_to_a_caller_that_may_list_locks(ses
             assert 'ticketing_oldest_hold_info{holder=""} 1' in metrics(**FOREIGN_HOST)
             hold = expect(server, "GET", "/events", 200)["oldest_hold"]
             assert (hold["key"], hold["client_name"]) == (KEY, "backup")
+
+
+def test_metrics_name_the_oldest_holder_only_with_the_password(session: requests.Session, tmp_path: Path) -> None:
+    secret = tmp_path / "secret"
+    secret.write_text("k3Jt9xQ2mZ7wP4vL")
+    cli = [BIN / "ticketing", "--secret-file", str(secret)]
+    password = subprocess.run([*cli, "admin-password"], check=True, capture_output=True, text=True).stdout.strip()
+    flags = ["--in-memory", "--listen", "127.0.0.1:0", "--admin", "127.0.0.1:0", "--client-secret-file", str(secret)]
+    with running(tmp_path, BIN / "ticketing-server", *flags) as find:
+        address, admin = find(r"listening client=(\S+) admin=(\S+) ")
+        with running(tmp_path, *cli, "--server", address, "hold", KEY, "--", "sleep", "250", TICKETING_CLIENT_NAME="backup"):
+
+            def get(path: str, password: str | None, **headers: str) -> requests.Response:
+                auth = None if password is None else ("any", password)
+                return session.get(f"http://{admin}{path}", auth=auth, headers={"connection": "close", **headers}, timeout=TIMEOUT)
+
+            eventually(lambda: 'ticketing_oldest_hold_info{holder="backup"} 1' in get("/metrics", password).text, "the holder's name")
+            for given, headers in [(None, {}), ("wrong", {}), (secret.read_text(), {}), (password, FOREIGN_HOST)]:
+                assert not get("/", given, **headers).ok
+                metrics = get("/metrics", given, **headers).text
+                # The alert for a stuck job needs this series, with or without a name.
+                assert 'ticketing_oldest_hold_info{holder=""} 1' in metrics
+                assert "backup" not in metrics + get("/status", given, **headers).text
 
 
 def test_every_route_is_in_the_document() -> None:
