@@ -99,9 +99,7 @@ fn is_path(line: &str) -> bool {
 /// A slash proves little, because base64 has slashes too. But base64 has none of the other punctuation of file
 /// names, and it has capital letters in random positions.
 fn has_path_form(text: &str) -> bool {
-    let after_drive =
-        text.strip_prefix(|c: char| c.is_ascii_alphabetic()).and_then(|it| it.strip_prefix(':'));
-    let path = after_drive.unwrap_or(text);
+    let path = without_root(text).unwrap_or(text);
     let is_punctuation = |c: char| "._-~\\".contains(c);
     let separators = path.matches(['/', '\\']).count();
     let is_hexadecimal = path.trim_start_matches('/').chars().all(|c| c.is_ascii_hexdigit());
@@ -110,6 +108,15 @@ fn has_path_form(text: &str) -> bool {
     // Such as `/Users/zoe/secret` or `C:\Program Files\secret`.
     let has_words = path.starts_with(['/', '\\']) && separators > 1 && is_prose(&path.replace('\\', "/"));
     separators > 0 && !is_hexadecimal && (has_plain_names || has_words)
+}
+
+/// Removes a drive, a URL scheme, an unexpanded variable, or a systemd specifier such as `%d`.
+fn without_root(text: &str) -> Option<&str> {
+    let is_letter = |c: char| c.is_ascii_alphabetic();
+    (text.strip_prefix(is_letter).and_then(|rest| rest.strip_prefix(':')))
+        .or_else(|| text.trim_start_matches(is_letter).strip_prefix("://"))
+        .or_else(|| Some(text.strip_prefix("${")?.split_once('}')?.1))
+        .or_else(|| text.strip_prefix('%')?.strip_prefix(is_letter).filter(|rest| rest.starts_with('/')))
 }
 
 fn is_placeholder(line: &str) -> bool {
@@ -188,6 +195,10 @@ mod tests {
             r"C:\ProgramData\ticketing\secret",
             r"C:\Program Files (x86)\Ticketing\secret",
             "d:/ticketing/secret",
+            "${CREDENTIALS_DIRECTORY}/client-secret",
+            "%d/client-secret",
+            "file:///run/secrets/lock",
+            "op://prod/ticketing/password",
             r"\\files\share\secret",
         ] {
             for line in [path.to_owned(), format!("'{path}'")] {

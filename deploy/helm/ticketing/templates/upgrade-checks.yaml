@@ -18,7 +18,9 @@
 {{- end }}
 {{- range $volumes }}
   {{- if has .name (list "secrets" "tls" "client-ca" "peer-tls" "tenants" "admin") }}
-    {{- if and (ne .name "secrets") (not (hasKey $wanted .name)) }}
+    {{- /* A client CA without tenants protects nothing, and checks.yaml rejects it. */}}
+    {{- $isUnused := and (eq .name "client-ca") (not (has "tenants" $mounted)) }}
+    {{- if and (ne .name "secrets") (not $isUnused) (not (hasKey $wanted .name)) }}
       {{- fail (printf "this upgrade would remove the %s Secret from a running cluster: pass --reset-then-reuse-values, or first run `kubectl delete statefulset ticketing --cascade=orphan` if you mean to remove it" .name) }}
     {{- end }}
     {{- $oldName := dig "secret" "secretName" $generated . }}

@@ -113,12 +113,15 @@ const hashOf = (key) => `#lock=${encodeURIComponent(key)}`;
 /** A relative URL would inherit a password from the page's URL, which `fetch` rejects. */
 const urlOf = (path) => location.origin + path;
 
+/** A request that hangs must not leave an outdated result on the page. A scan of many locks can take seconds. */
+const REQUEST_TIMEOUT_MS = 15_000;
+
 /** Fetches `path`, and parses a successful response. Returns `null` if a newer request of this kind superseded it. */
-async function fetchLatest(kind, path, parse = JSON.parse) {
+async function fetchLatest(kind, path, parse = JSON.parse, timeoutMs = REQUEST_TIMEOUT_MS) {
   inFlight[kind].abort();
   const { signal } = (inFlight[kind] = new AbortController());
   try {
-    const response = await fetch(urlOf(path), { signal });
+    const response = await fetch(urlOf(path), { signal: AbortSignal.any([signal, AbortSignal.timeout(timeoutMs)]) });
     const text = await response.text();
     if (response.ok) return { found: parse(text) };
     return { status: response.status, problem: text.trim() || `HTTP status ${response.status}` };

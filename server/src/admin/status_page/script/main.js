@@ -10,6 +10,9 @@ const MAX_FAILURES = 3;
 /** The reconnect interval, in milliseconds. */
 const RETRY_MS = 2000;
 
+/** How long a request may be pending while the server is running, in milliseconds. It allows for typing a password. */
+const PENDING_MS = 60_000;
+
 /** The banner collapses a longer list of warnings, so that the locks stay on the first screen. */
 const MAX_WARNINGS = 5;
 
@@ -19,12 +22,14 @@ let events = null;
 let last = null;
 let receivedAt = performance.now();
 let failures = 0;
+let subscribedAt = 0;
 
 /** Subscribes to events while the page is visible. */
 function follow() {
   events?.close();
   events = null;
   if (document.hidden) return;
+  subscribedAt = performance.now();
   events = new EventSource(urlOf('/events'));
   events.addEventListener('full', () => {
     markReceived();
@@ -116,13 +121,15 @@ async function explainRejection() {
   events = null;
   const headline = `The server has rejected this page's requests for updates${sinceLastSnapshot()}.`;
   showOutage(headline);
-  const response = await fetchLatest('events', '/events', String);
+  const response = await fetchLatest('events', '/events', String, PENDING_MS);
   // The page has subscribed again in the meantime.
   if (!response || events) return;
   const reason = response.problem ? [paragraph(`Reason: ${response.problem}`)] : [];
   // Every further attempt would prompt for the password.
-  if (response.status === 401) return showOutage(headline, [paragraph('Its password has changed. Reload the page, and enter the new one.'), ...reason]);
-  showOutage(`${headline} Reconnecting…`, reason);
+  if (response.status === 401) return showOutage(headline, [paragraph('The admin password has changed. Reload the page, and enter the new one.'), ...reason]);
+  // These come from the network or a proxy, not from the server.
+  if ([0, 502, 504].includes(response.status)) showUnreachable();
+  else showOutage(`${headline} Reconnecting…`, reason);
   setTimeout(resume, RETRY_MS);
 }
 
@@ -130,12 +137,17 @@ async function explainRejection() {
 async function retry() {
   const isRunning = await fetch(urlOf('/healthz'), { signal: AbortSignal.timeout(RETRY_MS) }).then(({ ok }) => ok, () => false);
   if (!isOverdue()) return;
-  // The request is pending while the browser prompts for a password, and a new request would close the prompt.
-  if (isRunning) return showOutage(`The server is running, but no update has arrived${sinceLastSnapshot()}.`, [paragraph('It is busy, or the browser is waiting for a new password.')]);
+  if (isRunning) showOutage(`The server is running, but no update has arrived${sinceLastSnapshot()}.`, [paragraph('It is busy, or the browser is waiting for a new password.')]);
+  else showUnreachable();
+  // A request is pending while the browser prompts for a password, and a new one would close the prompt. But it is
+  // also pending on a dead connection.
+  if (!isRunning || performance.now() - Math.max(subscribedAt, receivedAt) > PENDING_MS) follow();
+}
+
+function showUnreachable() {
   const others = last?.cluster?.members.filter(({ slot }) => slot !== last.cluster.own) ?? [];
   const advice = [paragraph('Another node may be the leader now.'), ...others.flatMap((member) => directionsTo(member))];
   showOutage(`The server has not responded${sinceLastSnapshot()}. Reconnecting…`, others.length ? advice : []);
-  follow();
 }
 
 /** Subscribes again after a pause that does not count against the server. */
