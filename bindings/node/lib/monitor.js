@@ -59,7 +59,10 @@ class Monitor {
     // A signal that the program retains must not keep the client alive.
     monitors.delete(this.signal);
     // A ticket that the core no longer has is `closed` or `not_held`, and both are also loss reasons.
-    if (loss) this.#controller.abort(errorOf({ reason: loss.code, ...loss }));
+    const reason = loss && errorOf({ reason: loss.code, ...loss });
+    // Until its stack is read, an error references the objects in its frames, so the signal would keep its ticket alive.
+    void reason?.stack;
+    if (reason) this.#controller.abort(reason);
     this.onEnd?.(this.#isLost);
   }
 }

@@ -96,6 +96,7 @@ test('garbage collection does not end a hold, and frees its client after the rel
   const { code, text } = await ended;
   assert.equal(code, 0, text);
   assert.doesNotMatch(text, /TICKETING_TICKET_DROPPED/);
+  assert.equal(text.match(/TICKETING_HOLD_LEAKED/g).length, 2, text);
 });
 
 test('a collected ticket warns once, and only if its unscoped hold is still held', async (t) => {
