@@ -4,7 +4,7 @@ extension TicketBroker {
     /// Runs `work` under the lock `key`, and returns its result unless the lock was lost.
     ///
     /// By default, the call waits up to 60 s, resolves an acquire that gets no response, and auto-renews a 30 s lease
-    /// while `work` runs. Work that hangs therefore keeps the lock, up to `keep` or the server's `--max-hold`.
+    /// while `work` runs on the caller's actor. Work that hangs therefore keeps the lock, up to `keep` or the server's `--max-hold`.
     ///
     /// Cancelling the calling task leaves the queue, or cancels `work`. A loss or `shutdown` also cancels `work`. The
     /// lock stays held until `work` has ended. A release that fails without a loss only logs a warning.
@@ -15,20 +15,22 @@ extension TicketBroker {
     public func hold<T: Sendable>(
         key: String,
         options: HoldOptions = HoldOptions(),
-        _ work: @escaping @Sendable (Ticket) async throws -> T
+        isolation: isolated (any Actor)? = #isolation,
+        _ work: @escaping (Ticket) async throws -> T
     ) async throws -> T {
         let steps = try await HoldSteps.acquire { .one(broker: self, key: key, options: options) }
-        return try await steps.run { try await work(steps.ticket()) }
+        return try await steps.run(isolation) { try await work(steps.ticket()) }
     }
 
     /// Like the single-key form, for 1 to 256 exclusive locks. It acquires all of them or none, and cannot deadlock.
     public func hold<T: Sendable>(
         keys: [String],
         options: HoldOptions = HoldOptions(),
-        _ work: @escaping @Sendable (Tickets) async throws -> T
+        isolation: isolated (any Actor)? = #isolation,
+        _ work: @escaping (Tickets) async throws -> T
     ) async throws -> T {
         let steps = try await HoldSteps.acquire { .all(broker: self, keys: keys, options: options) }
-        return try await steps.run { try await work(steps.tickets()) }
+        return try await steps.run(isolation) { try await work(steps.tickets()) }
     }
 
     /// Like `hold`, but returns `nil` if the lock is still held after the wait, which is 0 by default. An outage is an
@@ -36,7 +38,8 @@ extension TicketBroker {
     public func tryHold<T: Sendable>(
         key: String,
         options: HoldOptions = HoldOptions(),
-        _ work: @escaping @Sendable (Ticket) async throws -> T
+        isolation: isolated (any Actor)? = #isolation,
+        _ work: @escaping (Ticket) async throws -> T
     ) async throws -> T? {
         var options = options
         options.wait = options.wait ?? 0
@@ -46,7 +49,7 @@ extension TicketBroker {
         } catch TicketError.Timeout {
             return nil
         }
-        return try await steps.run { try await work(steps.ticket()) }
+        return try await steps.run(isolation) { try await work(steps.ticket()) }
     }
 }
 
@@ -67,11 +70,18 @@ extension HoldSteps {
         return steps
     }
 
-    fileprivate func run<T: Sendable>(_ work: @escaping @Sendable () async throws -> T) async throws -> T {
+    fileprivate func run<T: Sendable>(
+        _ isolation: isolated (any Actor)?,
+        _ work: @escaping () async throws -> T
+    ) async throws -> T {
         let locks = try tickets()
         let signal = try locks.monitor()
         // The block has its own task, because a cancellation is final, and a loss must not cancel the caller.
-        let block = Task { try await work() }
+        let block = Task {
+            // The capture keeps the task on the caller's actor.
+            _ = isolation
+            return try await work()
+        }
         Task(priority: .high) {
             if (try? await signal.lost()) != false { block.cancel() }
         }

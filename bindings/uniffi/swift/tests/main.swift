@@ -123,7 +123,20 @@ func minimumHoldOutlastsASuccessAndAFailure(_ broker: TicketBroker) async throws
     }
 }
 
+actor Counter {
+    var count = 0
+
+    func blockRunsOnTheActor(_ broker: TicketBroker) async throws {
+        try await broker.hold(key: "k") { _ in
+            self.assertIsolated()
+            self.count += 1
+        }
+        check(count == 1)
+    }
+}
+
 let broker = try TicketBroker.fromEnv()
+try await Counter().blockRunsOnTheActor(broker)
 try await holdRenewsAndReturnsTheResult(broker)
 try await tryHoldSkipsOnlyAHeldKey(broker)
 try await cancellationLeavesTheQueue(broker)
