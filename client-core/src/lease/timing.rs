@@ -45,7 +45,12 @@ impl Lease {
     /// Renews the lease for `lease_secs` from now. It fails once a block has lost its lock. That block sends no release,
     /// so a longer lease would only block the key.
     pub(crate) async fn renew(&self, lease_secs: u8) -> Result<(), TicketError> {
-        let permit = self.holder.shared.admit(QuotaClass::Renewal).map_err(|cause| self.error(cause))?;
+        let shared = &self.holder.shared;
+        // Only the first lock of a set is checked, because a set can be larger than the quota.
+        let permit = match self.index {
+            0 => shared.admit(QuotaClass::Renewal).map_err(|cause| self.error(cause))?,
+            _ => shared.quotas.admit_unbounded(QuotaClass::Renewal),
+        };
         let loss = |lifecycle: &Lifecycle| lifecycle.lease_loss().filter(|_| lifecycle.has_block());
         let check = || self.holder.report(self.holder.acquisition.read(loss));
         check()?;

@@ -99,8 +99,8 @@ impl Holder {
         is_block_end: bool,
     ) -> impl Future<Output = Result<(), TicketError>> {
         let quotas = &self.shared.quotas;
-        // The outcome of a block must not depend on a quota.
-        let unbounded = || is_block_end.then(|| quotas.admit_unbounded(QuotaClass::Release));
+        // The outcome of a block must not depend on a quota, and only the first lock of a set counts.
+        let unbounded = || (is_block_end || index > 0).then(|| quotas.admit_unbounded(QuotaClass::Release));
         let admit = || unbounded().or_else(|| quotas.admit(QuotaClass::Release));
         match self.release_step(index, now) {
             ReleaseStep::Now if let Some(permit) = admit() => {

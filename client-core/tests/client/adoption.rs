@@ -110,6 +110,9 @@ async fn a_set_takes_two_round_trips_whatever_max_pending_is() {
     let grants = broker.acquire_all(keys, secs(60), secs(30)).await.unwrap().into_grants();
     let (tickets, took) = timed(broker.adopt_all(&grants, secs(30))).await;
     assert_took(took, millis(40));
-    assert!(tickets.is_ok() && broker.adopt_all(&grants, secs(30)).await.unwrap_err().is_not_held());
+    assert!(broker.adopt_all(&grants, secs(30)).await.unwrap_err().is_not_held());
     assert_eq!(server.counts().held, 256);
+    let tickets = tickets.unwrap();
+    tickets.renew(secs(60)).await.unwrap();
+    tickets.release().await.unwrap();
 }
