@@ -149,7 +149,8 @@ unsafe fn run_for_position(request: &Request, place: *mut u32, waiters: *mut u32
 /// array of 1 to 256 grants, as ticketing_grant_to_json writes it. The ticket has a new token, and a
 /// lease of lease seconds from now. A grant has only one adopter.
 ///
-/// If one of several grants fails, those that were adopted are released. The statuses are those of
+/// If the first key in bytewise order fails, nothing changes. If another fails, all locks are
+/// released. After a lost response, the call can last as long as the lease. The statuses are those of
 /// ticketing_renew, and:
 /// TICKETING_NOT_HELD: the lock has expired or was released or adopted, or the grant is forged.
 /// TICKETING_WRONG_DOMAIN: the grant comes from another fencing domain.

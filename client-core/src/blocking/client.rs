@@ -159,7 +159,7 @@ impl TicketBroker {
         block_on(self.0.broker().adopt(grant, lease)).map(Ticket)
     }
 
-    /// Takes over 1 to 256 detached locks, in key order. If one fails, those that were adopted are released.
+    /// Takes over 1 to 256 detached locks; see the async [`adopt_all`](crate::TicketBroker::adopt_all).
     ///
     /// # Errors
     /// See [`TicketBroker::adopt`](crate::TicketBroker::adopt).
