@@ -175,6 +175,9 @@ SELECT (SELECT CAST(engine AS CHAR) FROM information_schema.tables
         "domain char(32), lock_key varbinary(128) PRIMARY KEY, token bigint unsigned",
         // MariaDB also reports a display width, which does not affect the range.
         "domain char(32), lock_key varbinary(128) PRIMARY KEY, token bigint(20) unsigned",
+        // Rails' `schema.rb` has no fixed-length strings, so a table that is loaded from it has a `varchar`.
+        "domain varchar(32), lock_key varbinary(128) PRIMARY KEY, token bigint unsigned",
+        "domain varchar(32), lock_key varbinary(128) PRIMARY KEY, token bigint(20) unsigned",
     ],
     // The server's error 1792, and the client-side check of MySQL Connector/J.
     read_only_errors: &["READ ONLY transaction", "Connection is read-only"],

@@ -181,6 +181,22 @@ fn unusable_table_overrides_every_other_verdict() {
 }
 
 #[test]
+fn mysql_domain_column_can_have_a_fixed_or_a_variable_length() {
+    for token in ["bigint unsigned", "bigint(20) unsigned"] {
+        for (domain, expected) in [
+            ("char(32)", "accept"),
+            ("varchar(32)", "accept"),
+            ("char(31)", "unusable_fence"),
+            ("varchar(31)", "unusable_fence"),
+        ] {
+            let columns = format!("domain {domain}, lock_key varbinary(128) PRIMARY KEY, token {token}");
+            let responses = [DONE, row(&DOMAIN.to_string(), "7", None), row("InnoDB", &columns, None)];
+            assert_eq!(verdict(Dialect::MySql, responses), expected, "{columns}");
+        }
+    }
+}
+
+#[test]
 fn autocommit_is_detected_if_the_driver_cannot_report_it_in_advance() {
     assert_eq!(verdict(Dialect::MySql, [Response::Done { in_transaction: Some(false) }]), "no_transaction");
     for (second, expected) in [("1000", "accept"), ("1001", "no_transaction")] {
