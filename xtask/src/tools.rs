@@ -30,8 +30,12 @@ const PACKAGES: &[(&str, &str)] = &[
     ("unshare", "util-linux"),
     ("x86_64-w64-mingw32-gcc", "gcc-mingw-w64-x86-64-win32"),
     ("xz", "xz-utils"),
-    (ACTIVE_RECORD[0], "ruby-activerecord"),
-    (ACTIVE_RECORD[1], "ruby-pg"),
+    (RAILS[0], "ruby-activerecord"),
+    (RAILS[1], "ruby-activejob"),
+    (RAILS[2], "ruby-sidekiq"),
+    (RAILS[3], "ruby-pg"),
+    (RAILS[4], "ruby-mysql2"),
+    (RAILS[5], "ruby-sqlite3"),
     (DATABASES[0], "postgresql"),
     (DATABASES[1], "mariadb-server-core"),
     (DATABASES[2], "redis-tools"),
@@ -45,8 +49,15 @@ pub(crate) const DATABASES: [&str; 3] = ["initdb", "mariadbd", "redis-check-rdb"
 /// The library that makes wall clocks jump.
 pub(crate) const FAKETIME: &str = "faketime/libfaketimeMT.so.1";
 
-/// `ActiveRecord` and its PostgreSQL driver.
-pub(crate) const ACTIVE_RECORD: [&str; 2] = ["the Ruby gem activerecord", "the Ruby gem pg"];
+/// `ActiveRecord`, the job queues of the Ruby guide, and the database drivers.
+pub(crate) const RAILS: [&str; 6] = [
+    "the Ruby gem activerecord",
+    "the Ruby gem activejob",
+    "the Ruby gem sidekiq",
+    "the Ruby gem pg",
+    "the Ruby gem mysql2",
+    "the Ruby gem sqlite3",
+];
 
 pub(crate) const RUBY_FFI: &str = "the Ruby gem ffi";
 

@@ -84,9 +84,26 @@ pub(crate) fn test_newest_ruby() -> Result<()> {
     cargo::run(gem_tests()?.env("PATH", path))
 }
 
-/// Tests the installed gem with `ActiveRecord` and PostgreSQL.
+/// Tests the installed gem with the system's Rails 6.1, and with Rails 7.2 from Debian 13.
 pub(crate) fn test_active_record() -> Result<()> {
-    cargo::run(&mut ruby("test/active_record.rb")?)
+    cargo::run(ruby("test/rails/all.rb")?.arg(extract_debian_13_gems()?))
+}
+
+/// Extracts Rails and Sidekiq from Debian 13 once, and returns their gem directory. They are pure Ruby, so they
+/// work with the system's interpreter and database drivers.
+fn extract_debian_13_gems() -> Result<PathBuf> {
+    let root = paths::target("tools")?.join("rails");
+    if !root.is_dir() {
+        let partial = root.with_extension("part");
+        paths::remove(&partial)?;
+        fs::create_dir_all(&partial)?;
+        let packages = "--include=ruby-activerecord,ruby-activejob,ruby-sidekiq";
+        let mut extract = Command::new("mmdebstrap");
+        extract.args(["--quiet", "--variant=extract", packages, "trixie"]).arg(&partial);
+        cargo::run(extract.stdin(Stdio::null()))?;
+        fs::rename(partial, &root)?;
+    }
+    Ok(root.join("usr/share/rubygems-integration/all"))
 }
 
 fn ruby(script: &str) -> Result<Command> {

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use ticketing::ErrorKind;
+use ticketing::bridge::fencing::json;
 use ticketing::bridge::{
     self, AcquireArgs, CampaignArgs, Client, Config, Ending, MAX_KEY_LIST, OptionSource, Output, Request,
 };
@@ -241,6 +242,18 @@ fn release_at_exit() {
 #[uniffi::export]
 fn key_for_bytes(name: Vec<u8>) -> String {
     ticketing::key_for(name)
+}
+
+/// See [`json::step`].
+#[uniffi::export]
+fn fence_step(request: String) -> String {
+    json::step(request.as_bytes())
+}
+
+/// See [`json::schema`].
+#[uniffi::export]
+fn fence_schema(request: String) -> String {
+    json::schema(request.as_bytes())
 }
 
 #[uniffi::export]

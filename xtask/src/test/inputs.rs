@@ -62,6 +62,7 @@ const INPUTS: &[(&str, &[Patterns])] = &[
     ("jobs", &[PYTHON, NODE, &["tests/sdk/frameworks", "tests/sdk/jobs", "docs/sdks/recipes.md"]]),
     ("go-integrations", &[GO, PROGRAMS, &["docs/sdks/building.md", "docs/sdks/go.md"]]),
     ("spring", &[JAVA, &["docs/sdks/java-integrations.md", "examples/shop/spring/pom.xml"]]),
+    ("active-record", &[&["bindings/uniffi", "docs/sdks/fencing.md", "docs/sdks/ruby.md"]]),
     ("release", &[PACKAGED, CONFORMANCE, MANUAL, &["tests/release/packages", "tests/sdk/application", "tests/sdk/lifecycle"]]),
     ("packages", &[PACKAGED, MANUAL, &["CHANGELOG.md", "UPGRADING.md", "tests/release/manual", "tests/release/packages"]]),
     ("manual-uniffi", &[&["bindings/uniffi/src", "bindings/uniffi/generator", "bindings/uniffi/swift",
@@ -104,7 +105,7 @@ mod tests {
     fn a_change_repeats_only_the_suites_that_use_the_file() {
         for (path, suites) in [
             ("CONTRIBUTING.md", ""),
-            ("bindings/uniffi/ruby/lib/ticketing.rb", "application packages release"),
+            ("bindings/uniffi/ruby/lib/ticketing.rb", "active-record application packages release"),
             ("docs/operations/load-balancer.md", "rust-slow packages chaos release"),
             ("docs/sdks/c.md", "rust-slow packages release"),
             ("docs/sdks/python-frameworks.md", "fencing python-frameworks rust-slow packages release"),

@@ -112,8 +112,9 @@ pub(super) const SUITES: &[Suite] = &[
     suite("go-integrations", Release, 6, "The Go adapters, each way to install the SDK, and Porcupine",
         &[GO], go::test_integrations),
     suite("spring", Release, 6, "The Spring Boot starter", &[JAVA], java::test_spring),
-    suite("active-record", Periodic, 1, "The Ruby guide's database recipe",
-        &[RUBY, PYTHON.toolchain(), POSTGRES, tools(&crate::tools::ACTIVE_RECORD)], uniffi::test_active_record),
+    suite("active-record", Release, 2, "The Ruby SDK and the guide's recipes on Rails 6.1 and 7.2",
+        &[ROOT, RUBY, PYTHON.toolchain(), DATABASES, tools(&crate::tools::RAILS), tools(&["mmdebstrap"])],
+        uniffi::test_active_record),
     suite("ruby-versions", Periodic, 2, "The Ruby SDK on the newest Ruby", &[RUBY, CONDA], uniffi::test_newest_ruby),
 
     suite("release", Release, 22, "The SDKs' tests and the lifecycle test against the installed release files",

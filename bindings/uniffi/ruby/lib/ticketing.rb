@@ -14,6 +14,9 @@ require_relative 'ticketing/kept'
 require_relative 'ticketing/holding'
 require_relative 'ticketing/ticket'
 require_relative 'ticketing/tickets'
+require_relative 'ticketing/fence'
+require_relative 'ticketing/fenced_transaction'
+require_relative 'ticketing/active_record_support'
 require_relative 'ticketing/acquiring'
 require_relative 'ticketing/acquire'
 require_relative 'ticketing/acquire_all'
@@ -42,6 +45,9 @@ require_relative 'ticketing/broker'
 # pending acquires stay with the parent, and raise Forked in the child. To hand a lock over, use Ticket#detach and
 # Broker#adopt.
 #
+# If the program has loaded ActiveRecord, every grant clears the caller's query caches, and a call with a block raises
+# InvalidInput inside a transaction, except that of a transactional test. Models get FencedTransaction.
+#
 # An argument of the wrong type raises TypeError. Tokens are Integers of up to 64 bits. The client writes a warning to
 # standard error if an election has no server, a credential file is unusable, or a lock is left to expire.
 module Ticketing
@@ -55,6 +61,14 @@ module Ticketing
     settings = [max_pending && Native.integer('max_pending', max_pending, 32), only_configured,
                 Native.seconds('drain_timeout', drain_timeout)]
     Broker.from_native(Native.call { TicketingUniffi::TicketBroker.from_variables(variables, *settings) })
+  end
+
+  # Returns the SQL statement that creates the fence table for FencedTransaction#fenced_transaction, in the dialect of
+  # an ActiveRecord +connection+. In a migration: <tt>execute Ticketing.fence_schema(connection)</tt>.
+  #
+  # Raises InvalidInput for an unsupported database or an invalid +table+ name.
+  def self.fence_schema(connection, table: nil)
+    Fence.schema(connection, table)
   end
 
   # Maps any String to a valid key. The result is the same in every language.

@@ -183,7 +183,7 @@ class ConformanceTest < Minitest::Test
         next plain_block(broker, method, args, options, work) unless call['hold'] || method == 'campaign'
         next broker.public_send(method, *args, **options, &work) unless call['unscoped']
 
-        Thread.new(broker.hold(*args, **options).tap(&work), &:release).join
+        Thread.new(broker.unscoped_hold(*args, **options).tap(&work), &:release).join
       rescue Ticketing::Timeout
         # The second name of `try_hold` reports a skip by raising.
         raise unless method == 'try_acquire'

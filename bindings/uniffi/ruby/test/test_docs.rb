@@ -13,7 +13,8 @@ class DocsTest < Minitest::Test
 
   PAGES.each do |page|
     define_method("test_the_examples_of_#{page.tr('^a-z', '_')}_run") do
-      sources = text(page).scan(/^```ruby\n(.*?)^```/m).flatten
+      # An example that starts with its file name is part of a Rails application, and the tests in rails/ run it.
+      sources = text(page).scan(/^```ruby\n(.*?)^```/m).flatten.grep_v(/\A# \S+\.rb$/)
       refute_empty sources
       address = start_server
       sources.each do |source|

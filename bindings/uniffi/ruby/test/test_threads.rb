@@ -215,7 +215,7 @@ class ThreadsTest < Minitest::Test
         GC.start until ObjectSpace.each_object(type) { nil }.zero?
       end
       broker = Ticketing::Broker.new(ARGV[0], drain_timeout: 3600)
-      $tickets = [broker.acquire('referenced', lease: 250), broker.hold('hold', lease: 250)]
+      $tickets = [broker.acquire('referenced', lease: 250), broker.unscoped_hold('hold', lease: 250)]
       warn 'ready'
       IO.new(3).read
     RUBY

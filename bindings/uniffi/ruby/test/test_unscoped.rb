@@ -4,16 +4,32 @@ require 'rbconfig'
 
 require_relative 'support'
 
-# `hold` without a block: garbage collection, interrupts, fork and exit.
+# `unscoped_hold`: garbage collection, interrupts, fork and exit.
 class UnscopedTest < Minitest::Test
   include Support
+
+  def test_a_missing_or_surplus_block_is_rejected_before_anything_is_sent
+    broker = connect
+    ['k', %w[j k]].each do |keys|
+      # A request would leave the key held, even if it was released at once.
+      options = { hold_at_least: 200 }
+      calls = [-> { broker.hold(keys, **options) }, -> { broker.try_hold(keys, **options) }, lambda do
+        String broker.hold(keys, **options) do
+          flunk
+        end
+      end]
+      calls.each { |call| assert_includes assert_raises(ArgumentError, &call).message, 'unscoped_hold' }
+      assert_raises(ArgumentError) { broker.unscoped_hold(keys, **options) { flunk } }
+    end
+    assert broker.try_hold(%w[j k]) { true }
+  end
 
   def test_collecting_the_ticket_and_its_client_does_not_end_the_hold
     address = start_server
     program = child({ 'TICKETING_SERVERS' => address }, RbConfig.ruby, '-e', <<~RUBY)
       require 'ticketing'
       $stdout.sync = true
-      Thread.new { ['k', %w[a b]].each { |keys| Ticketing.from_env.hold(keys, lease: 3) } }.join
+      Thread.new { ['k', %w[a b]].each { |keys| Ticketing.from_env.unscoped_hold(keys, lease: 3) } }.join
       [Ticketing::Holding, TicketingUniffi::Tickets, TicketingUniffi::TicketBroker].each do |type|
         GC.start until ObjectSpace.each_object(type) { nil }.zero?
       end
@@ -22,7 +38,7 @@ class UnscopedTest < Minitest::Test
     RUBY
     program.line(/collected/)
     broker = connect(address)
-    { 'k' => 4, 'a' => 0, 'b' => 0 }.each { |key, wait| assert_raises(Ticketing::Timeout) { broker.hold(key, wait:) } }
+    { 'k' => 4, 'a' => 0, 'b' => 0 }.each { |key, wait| assert_raises(Ticketing::Timeout) { broker.unscoped_hold(key, wait:) } }
     assert_equal ["collected\n"], program.lines.grep_v(/TICKETING_HOLD_LEAKED/)
   end
 
@@ -34,12 +50,12 @@ class UnscopedTest < Minitest::Test
       collect = -> { GC.start until ObjectSpace.each_object(TicketingUniffi::Tickets) { nil }.zero? }
       GC.disable
       Thread.new do
-        broker.hold('copied').dup
-        broker.hold(%w[a b])
-        broker.hold('stopped').request_stop
-        broker.hold('released').release
-        broker.hold('deferred', hold_at_least: 60).release
-        lost = broker.hold('lost')
+        broker.unscoped_hold('copied').dup
+        broker.unscoped_hold(%w[a b])
+        broker.unscoped_hold('stopped').request_stop
+        broker.unscoped_hold('released').release
+        broker.unscoped_hold('deferred', hold_at_least: 60).release
+        lost = broker.unscoped_hold('lost')
         broker.release('lost', lost.token)
         lost.renew(30) rescue nil
       end.join
@@ -54,8 +70,8 @@ class UnscopedTest < Minitest::Test
   def test_cancellation_governs_only_the_wait
     broker = connect
     cancellation = Ticketing::Cancellation.new
-    ticket = broker.hold('k', cancellation:)
-    waiter = Thread.new { broker.hold('k', cancellation:) }
+    ticket = broker.unscoped_hold('k', cancellation:)
+    waiter = Thread.new { broker.unscoped_hold('k', cancellation:) }
     Support.until('the waiter') { broker.status('k').waiters == 1 }
     cancellation.cancel
     assert_raises(Ticketing::Cancelled) { waiter.join }
@@ -67,7 +83,7 @@ class UnscopedTest < Minitest::Test
 
   def test_loss_stays_visible_after_the_release
     broker = connect
-    ticket = broker.hold('k')
+    ticket = broker.unscoped_hold('k')
     broker.release('k', ticket.token)
     assert_raises(Ticketing::NotHeld) { ticket.renew(30) }
     assert_equal :not_held, assert_raises(Ticketing::NotHeld) { ticket.release }.loss_reason
@@ -80,10 +96,10 @@ class UnscopedTest < Minitest::Test
     %i[monitor set_kept].product(%i[call return], endings) do |method, event, ending|
       catch(:interrupt) do
         TracePoint.new(event) { ending.call }.enable(target: Ticketing::Holding.instance_method(method)) do
-          assert_raises(IOError) { broker.hold('k', lease: 250, keep: 600) }
+          assert_raises(IOError) { broker.unscoped_hold('k', lease: 250, keep: 600) }
         end
       end
-      broker.hold('k').release
+      broker.unscoped_hold('k').release
     end
   end
 
@@ -91,7 +107,7 @@ class UnscopedTest < Minitest::Test
     broker = connect
     broker.hold('k') do
       assert_raises(Timeout::Error) do
-        Timeout.timeout(0.1) { Thread.handle_interrupt(Object => :on_blocking) { broker.hold('k', wait: 3600) } }
+        Timeout.timeout(0.1) { Thread.handle_interrupt(Object => :on_blocking) { broker.unscoped_hold('k', wait: 3600) } }
       end
     end
   end
@@ -99,18 +115,18 @@ class UnscopedTest < Minitest::Test
   def test_interrupted_release_continues
     broker = connect
     # A minimum hold makes the release a deferred one.
-    ticket = broker.hold('k', lease: 250, hold_at_least: 0.5)
+    ticket = broker.unscoped_hold('k', lease: 250, hold_at_least: 0.5)
     TracePoint.new(:call) { raise IOError }.enable(target: Ticketing.const_get(:Waiter).method(:wait)) do
       assert_raises(IOError) { ticket.release }
     end
-    broker.hold('k').release
+    broker.unscoped_hold('k').release
   end
 
   def test_neither_a_forked_child_nor_the_exit_releases
     address = start_server
     program = child({ 'TICKETING_SERVERS' => address }, RbConfig.ruby, '-e', <<~RUBY)
       require 'ticketing'
-      ticket = Ticketing.from_env.hold('k', lease: 250)
+      ticket = Ticketing.from_env.unscoped_hold('k', lease: 250)
       Process.wait(fork { ticket.release rescue puts $!.kind })
     RUBY
     assert_predicate program.status, :success?, program.lines.join
@@ -119,6 +135,6 @@ class UnscopedTest < Minitest::Test
   end
 
   def test_invalid_key_names_the_remedy
-    assert_includes assert_raises(Ticketing::InvalidInput) { connect.hold('two words') }.message, 'key_for'
+    assert_includes assert_raises(Ticketing::InvalidInput) { connect.unscoped_hold('two words') }.message, 'key_for'
   end
 end

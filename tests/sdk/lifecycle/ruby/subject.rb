@@ -41,7 +41,7 @@ def connect
 end
 
 def unscoped(broker)
-  ticket = broker.hold(KEY, lease: LEASE)
+  ticket = broker.unscoped_hold(KEY, lease: LEASE)
   Thread.new { wait_for_go || ticket.request_stop } if CASE == 'cancel'
   yield ticket
 ensure

@@ -22,6 +22,7 @@ module Ticketing
           yield ticket_of(response) if response.acquired?
         end
       end
+      ActiveRecordSupport.clear_query_caches if response.acquired?
     end
 
     def verify(timeout) # :nodoc:

@@ -70,26 +70,46 @@ module Ticketing
     # request. Raises an error of #acquire without running the block, or Unsupported if the server does not renew
     # leases, unless +keep+ is within the lease.
     #
-    # Without a block, returns the ticket as an unscoped hold, which Holding#release ends from any thread or fiber.
-    # With <tt>wait: 0</tt>, a held lock raises Timeout. A +cancellation+ governs only the wait. A hold that is never
-    # released is like a block that hangs: garbage collection does not end it, and #close waits for it until the
-    # +drain_timeout+. Its lease is then left to expire, as it is when the process exits. A ticket that is collected
-    # while its lock is held prints the warning +TICKETING_HOLD_LEAKED+.
+    # Raises ArgumentError without a block, and InvalidInput inside an ActiveRecord transaction, which would commit
+    # after the release. Nothing is sent in either case.
+    def hold(key, wait: nil, lease: nil, min_remaining: nil, hold_at_least: nil, shared: false, limit: nil,
+             deadline: nil, keep: nil, cancellation: nil, &block)
+      unless block
+        raise ArgumentError, 'hold requires a block. In `puts broker.hold(key) do … end`, Ruby passes the block to ' \
+                             '`puts`, so use braces there. To lock without a block, call `unscoped_hold`'
+      end
+
+      run(block, binding, hold: true) { |options| submit_any(key, options) }
+    end
+
+    # Like #hold, but returns the ticket, which is renewed until Holding#release ends the hold from any thread or
+    # fiber. With <tt>wait: 0</tt>, a held lock raises Timeout. A +cancellation+ governs only the wait. It may start
+    # inside an ActiveRecord transaction; release it only after that transaction has ended.
+    #
+    # A hold that is never released is like a block that hangs: garbage collection does not end it, and #close waits
+    # for it until the +drain_timeout+. Its lease is then left to expire, as it is when the process exits. A ticket
+    # that is collected while its lock is held prints the warning +TICKETING_HOLD_LEAKED+.
     #
     # Timeout.timeout or Thread#raise can interrupt the caller before it has assigned the ticket, which would leave
     # the lock renewed. To allow interrupts only during the wait, assign the ticket within
     # <tt>Thread.handle_interrupt(Object => :on_blocking) { … }</tt>.
-    def hold(key, wait: nil, lease: nil, min_remaining: nil, hold_at_least: nil, shared: false, limit: nil,
-             deadline: nil, keep: nil, cancellation: nil, &block)
-      run(block, binding, hold: true) do |options|
-        key.is_a?(Enumerable) ? submit_all(key, options) : submit(key, options)
-      end
+    #
+    # Raises ArgumentError if it is given a block, and otherwise the errors with which #hold fails to acquire.
+    def unscoped_hold(key, wait: nil, lease: nil, min_remaining: nil, hold_at_least: nil, shared: false, limit: nil,
+                      deadline: nil, keep: nil, cancellation: nil)
+      raise ArgumentError, 'unscoped_hold takes no block; to run one under the lock, call `hold`' if block_given?
+
+      run(nil, binding, hold: true) { |options| submit_any(key, options) }
     end
 
-    # Like #hold, but does not wait by default, and returns nil if the lock is held. An outage is an error. With
-    # +hold_at_least+, a job that several hosts schedule runs once.
+    # Like #hold, but does not wait by default, and returns nil if the lock is held. An outage is an error.
+    #
+    # With +hold_at_least+, it is a throttle. A block that fails keeps that minimum, so its retry would be skipped.
+    # For a job that must succeed once, use +once_a_day+ from the guide.
     def try_hold(key, wait: nil, **options)
-      raise ArgumentError, 'try_hold requires a block; without one, use `hold(key, wait: 0)`' unless block_given?
+      unless block_given?
+        raise ArgumentError, 'try_hold requires a block; without one, use `unscoped_hold(key, wait: 0)`'
+      end
 
       has_started = false
       hold(key, wait: wait || 0, **options) do |ticket|
@@ -100,7 +120,7 @@ module Ticketing
       raise if has_started
     end
 
-    # Returns a Ticket with a fixed lease. Prefer #hold, which also works without a block.
+    # Returns a Ticket with a fixed lease. Prefer #hold or #unscoped_hold, which renew it.
     #
     # With a block, this is a second name for #hold, and has its defaults. A +lease+ without +keep+ is then a time
     # limit: it is not renewed, and the call raises NotHeld if the block outlasts it.
@@ -170,7 +190,7 @@ module Ticketing
     def campaign(name, value, wait: nil, lease: nil, deadline: nil, cancellation: nil, &block)
       options = Native.option_values(binding)
       args = [Native.text('name', name), Native.text('value', value), options]
-      Scope.hold(block, cancellation:) do
+      scope(block, cancellation:) do
         Acquiring.new(Native.call { @native.begin_campaign(*args) })
       end
     end
@@ -229,7 +249,7 @@ module Ticketing
         raise InvalidInput, "invalid keep #{keep}: expected a finite, non-negative number of seconds"
       end
 
-      Scope.hold(block, cancellation:, prepare: keep && ->(ticket) { ticket.keep(keep) }) do
+      scope(block, cancellation:, prepare: keep && ->(ticket) { ticket.keep(keep) }) do
         Acquiring.new(Native.call { @native.begin_adopt(Native.grant_json(grant), lease) })
       end
     end
@@ -284,7 +304,16 @@ module Ticketing
     def run(block, method, **kind)
       options = Native.option_values(method, **kind)
       prepare = :set_kept.to_proc if method.local_variable_get(:keep)
-      Scope.hold(block, cancellation: method.local_variable_get(:cancellation), prepare:) { yield options }
+      scope(block, cancellation: method.local_variable_get(:cancellation), prepare:) { yield options }
+    end
+
+    def scope(block, cancellation:, prepare: nil, &start)
+      ActiveRecordSupport.reject_open_transaction if block
+      Scope.hold(block, cancellation:, prepare:, &start)
+    end
+
+    def submit_any(key, options)
+      key.is_a?(Enumerable) ? submit_all(key, options) : submit(key, options)
     end
 
     def submit(key, options)

@@ -55,7 +55,8 @@ module Ticketing
 
     # Queries the outcome for up to +timeout+ seconds. Returns a Ticket, with the original acquire's options, if
     # the lock is held. Returns nil if it was not granted and never will be. After a multi-lock acquire the
-    # result is always nil, and none of the locks is held. After Broker#hold, the ticket is an unscoped hold.
+    # result is always nil, and none of the locks is held. After Broker#hold or Broker#unscoped_hold, the ticket is an
+    # unscoped hold.
     #
     # Raises Indeterminate if the outcome is still unknown; the call can be retried on this error.
     def verify(timeout = 10)
@@ -113,4 +114,20 @@ module Ticketing
 
   # The client panicked, which is a bug. The outcome of the request is unknown.
   class Internal < Error; end
+
+  # Base class of the rejections of FencedTransaction#fenced_transaction, none of which is transient. The block did
+  # not run, and the transaction was rolled back.
+  class FencingError < Error; end
+
+  # A later holder has passed the fence, so this ticket's grant has ended.
+  class StaleToken < FencingError; end
+
+  # The ticket and the fence belong to different fencing domains, so their tokens are not comparable.
+  class ForeignDomain < FencingError; end
+
+  # The fence table is missing or could lose tokens, or the transaction is read-only or has an outdated snapshot.
+  class UnusableFence < FencingError; end
+
+  # The guard's statements did not run in one transaction, as behind a proxy that pools single statements.
+  class NoTransaction < FencingError; end
 end

@@ -114,7 +114,7 @@ module Ticketing
     # ReleaseUnconfirmed if no response arrived; at worst, the lock is held until its lease expires. With
     # several locks, the error describes one failure and Error#others the rest. All other locks were released.
     #
-    # The ticket of Broker#hold raises NotHeld with a +loss_reason+ if the lock was lost. ReleaseUnconfirmed does not
+    # The ticket of a hold raises NotHeld with a +loss_reason+ if the lock was lost. ReleaseUnconfirmed does not
     # undo the work, so never repeat work because of it. A second release raises NotHeld without a +loss_reason+.
     def release
       Native.request { @native.begin_release }
@@ -166,7 +166,7 @@ module Ticketing
                'a release. Use `hold` with a block, or keep a reference and call `release` or `detach`'
         elsif !native.monitor.loss_only.is_lost
           warn "ticketing: [TICKETING_HOLD_LEAKED] the hold of #{name} is still being renewed, but its ticket was " \
-               'garbage-collected without a release. Call `release` in an `ensure` clause, or pass a block to `hold`. ' \
+               'garbage-collected without a release. Call `release` in an `ensure` clause, or use `hold` with a block. ' \
                'Use `deadline:` instead of `Timeout.timeout`, and an Array to hold several keys'
         end
       end
