@@ -7,14 +7,17 @@
 //!   dropped future. See `acquire`.
 //! * Swift awaits the async methods. Ruby waits on a file descriptor instead, because this
 //!   library's threads must never block on its global VM lock. See `waiter` and `ruby`.
+//! * Ruby's hot path bypasses the generated source. See `direct`.
 
-#![allow(unsafe_code, reason = "only in UniFFI macro expansions")]
+#![allow(unsafe_code, reason = "only in UniFFI macro expansions, and in the C functions of `direct`")]
 #![allow(unreachable_pub, reason = "UniFFI macros require `pub` on exported items")]
 #![allow(clippy::needless_pass_by_value, reason = "UniFFI passes arguments by value")]
 
 mod acquire;
 mod acquire_all;
 mod broker;
+#[cfg(unix)]
+mod direct;
 mod election;
 mod elector;
 mod error;

@@ -1,16 +1,17 @@
 //! The exports that only the Ruby gem uses. Each `begin_` method submits a request, for a `Waiter`.
 
 use std::collections::HashMap;
-use std::convert::Infallible;
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt as _;
+use std::str::FromStr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use ticketing::ErrorKind;
 use ticketing::bridge::fencing::json;
 use ticketing::bridge::{
-    self, AcquireArgs, CampaignArgs, Client, Config, Ending, MAX_KEY_LIST, OptionSource, Output, Request,
+    self, AcquireArgs, CampaignArgs, Client, Config, Ending, ErrorInfo, MAX_KEY_LIST, OptionSource, Output,
+    Request,
 };
 
 use crate::acquire::Place;
@@ -37,28 +38,46 @@ pub enum Response {
     Failed { error: TicketError, others: Vec<TicketError>, loss_reason: Option<String> },
 }
 
-/// The options of a call that are set, by type and name.
-#[derive(Debug, uniffi::Record)]
-pub struct OptionValues {
-    seconds: HashMap<String, f64>,
-    integer: HashMap<String, i64>,
-    flag: HashMap<String, bool>,
+impl From<ErrorInfo> for Response {
+    fn from(error: ErrorInfo) -> Self {
+        Self::Failed {
+            others: error.others().iter().cloned().map(TicketError::from).collect(),
+            loss_reason: error.loss_reason().map(|reason| reason.as_str().to_owned()),
+            error: error.into(),
+        }
+    }
 }
 
-impl OptionSource for OptionValues {
-    type Error = Infallible;
+/// The options of a call that are set, as in `wait=2.5 shared=true`. Ruby builds text much faster than a record.
+pub(crate) struct OptionText<'a>(pub(crate) &'a str);
 
-    fn seconds(&mut self, name: &'static str) -> Result<Option<f64>, Infallible> {
-        Ok(self.seconds.remove(name))
+impl OptionText<'_> {
+    /// The gem has checked the type, so only an integer that exceeds 64 bits is invalid.
+    fn get<T: FromStr>(&self, name: &str) -> Result<Option<T>, ErrorInfo> {
+        let value = self.0.split(' ').find_map(|option| option.strip_prefix(name)?.strip_prefix('='));
+        let invalid = |value| ErrorInfo::invalid(format!("invalid {name} {value}: out of range"));
+        value.map(|value| value.parse().map_err(|_| invalid(value))).transpose()
+    }
+}
+
+impl OptionSource for OptionText<'_> {
+    type Error = ErrorInfo;
+
+    fn seconds(&mut self, name: &'static str) -> Result<Option<f64>, ErrorInfo> {
+        self.get(name)
     }
 
-    fn integer(&mut self, name: &'static str) -> Result<Option<i64>, Infallible> {
-        Ok(self.integer.remove(name))
+    fn integer(&mut self, name: &'static str) -> Result<Option<i64>, ErrorInfo> {
+        self.get(name)
     }
 
-    fn flag(&mut self, name: &'static str) -> Result<Option<bool>, Infallible> {
-        Ok(self.flag.remove(name))
+    fn flag(&mut self, name: &'static str) -> Result<Option<bool>, ErrorInfo> {
+        self.get(name)
     }
+}
+
+pub(crate) const fn ending(has_failed: bool) -> Ending {
+    if has_failed { Ending::Failed } else { Ending::Returned }
 }
 
 #[uniffi::export]
@@ -75,11 +94,7 @@ impl Pending {
             Ok(Output::Pending) => Response::Pending,
             Ok(Output::Lost(_)) => Response::Lost,
             Ok(_) => Response::Done,
-            Err(error) => Response::Failed {
-                others: error.others().iter().cloned().map(TicketError::from).collect(),
-                loss_reason: error.loss_reason().map(|reason| reason.as_str().to_owned()),
-                error: error.into(),
-            },
+            Err(error) => error.into(),
         }
     }
 
@@ -118,27 +133,18 @@ impl TicketBroker {
         Ok(Self(Client::open(config)?))
     }
 
-    fn begin_acquire(&self, key: String, mut options: OptionValues) -> Result<Pending, TicketError> {
-        let Ok(args) = AcquireArgs::read(&mut options);
+    fn begin_acquire(&self, key: String, options: String) -> Result<Pending, TicketError> {
+        let args = AcquireArgs::read(&mut OptionText(&options))?;
         Ok(Pending::submit(self.0.acquire(key, args).validate()?))
     }
 
-    fn begin_acquire_all(
-        &self,
-        keys: Vec<String>,
-        mut options: OptionValues,
-    ) -> Result<Pending, TicketError> {
-        let Ok(args) = AcquireArgs::read(&mut options);
+    fn begin_acquire_all(&self, keys: Vec<String>, options: String) -> Result<Pending, TicketError> {
+        let args = AcquireArgs::read(&mut OptionText(&options))?;
         Ok(Pending::submit(self.0.acquire_all(keys, args).validate()?))
     }
 
-    fn begin_campaign(
-        &self,
-        name: String,
-        value: String,
-        mut options: OptionValues,
-    ) -> Result<Pending, TicketError> {
-        let Ok(args) = CampaignArgs::read(&mut options);
+    fn begin_campaign(&self, name: String, value: String, options: String) -> Result<Pending, TicketError> {
+        let args = CampaignArgs::read(&mut OptionText(&options))?;
         Ok(Pending::submit(self.0.campaign(name, value, args).validate()?))
     }
 
@@ -192,7 +198,7 @@ impl Tickets {
     }
 
     fn begin_exit(&self, has_failed: bool) -> Pending {
-        Pending::submit(self.handle.end(if has_failed { Ending::Failed } else { Ending::Returned }))
+        Pending::submit(self.handle.end(ending(has_failed)))
     }
 
     /// `enter` without the monitor, which most blocks never need.
@@ -261,7 +267,7 @@ fn max_key_list() -> u64 {
     MAX_KEY_LIST as u64
 }
 
-/// The field of `OptionValues` for each option of an acquire or a campaign.
+/// The type of each option of an acquire or a campaign.
 #[uniffi::export]
 fn option_types() -> HashMap<String, String> {
     let options = AcquireArgs::OPTIONS.iter().chain(CampaignArgs::OPTIONS);

@@ -16,6 +16,62 @@ class HoldTest < Minitest::Test
     assert_raises(ArgumentError) { broker.try_hold('k', resolve: false) { flunk } }
   end
 
+  def test_block_on_one_key_calls_no_generated_function
+    broker = connect
+    broker.hold('k') { nil }
+    # Finalizers call them too.
+    GC.start
+    GC.disable
+    calls = []
+    trace = TracePoint.new(:call) { |event| calls << event.method_id if event.method_id.start_with?('rust_call') }
+    trace.enable(target_thread: Thread.current) do
+      broker.hold('k', &:token)
+      broker.try_hold('k', lease: 5, limit: 2, &:slot)
+    end
+    assert_empty calls
+    trace.enable(target_thread: Thread.current) { broker.hold('k', &:remaining) }
+    refute_empty calls
+  ensure
+    GC.enable
+  end
+
+  def test_ticket_of_a_block_equals_that_of_an_unscoped_hold
+    broker = connect
+    fields = ->(it) { [it.key, it.key.encoding, it.domain, it.domain.encoding, it.slot, it.limit, it.token - it.generation] }
+    [{}, { shared: true }, { limit: 300 }].each do |options|
+      unscoped = broker.unscoped_hold('é', **options).tap(&:release)
+      ticket = broker.hold('é', **options, &:itself)
+      GC.start
+      assert_equal fields.call(unscoped), fields.call(ticket)
+      assert_equal [true, 0, false, true], [ticket.ended?, ticket.remaining, ticket.lost?, ticket.should_stop?]
+    end
+  end
+
+  def test_block_rejects_the_same_input_as_an_unscoped_hold
+    broker = connect
+    options = [{ wait: Float::NAN }, { lease: Float::INFINITY }, { wait: -1e-9 }, { limit: 2**64 }, { limit: 2, shared: true }]
+    calls = options.map { ['k', _1] } + ['', 'two words', 'k' * 129, "\xFF"].map { [_1, {}] }
+    calls.each do |key, option|
+      expected = assert_raises(Ticketing::InvalidInput) { broker.unscoped_hold(key, **option) }
+      assert_equal expected.message, assert_raises(Ticketing::InvalidInput) { broker.hold(key, **option) { flunk } }.message
+    end
+  end
+
+  def test_only_the_block_of_an_abandoned_fiber_warns_when_it_is_collected
+    program = child({ 'TICKETING_SERVERS' => start_server }, RbConfig.ruby, '-e', <<~RUBY)
+      require 'ticketing'
+      $VERBOSE = true # prints the exceptions of finalizers
+      broker = Ticketing.from_env
+      Thread.new do
+        broker.hold('finished') { broker.try_hold('finished') { nil } }
+        Fiber.new { broker.hold('abandoned') { Fiber.yield } }.resume
+      end.join
+      GC.start until ObjectSpace.each_object(Ticketing.const_get(:DirectHold)) { nil }.zero?
+    RUBY
+    assert_predicate program.status, :success?, program.lines.join
+    assert_equal %w[abandoned], program.lines.map { |line| line[/HOLD_LEAKED.*?"(\w+)"/, 1] || line }
+  end
+
   def test_try_hold_skips_only_its_own_timeout
     broker = connect
     broker.hold('held') do

@@ -22,7 +22,7 @@ module Ticketing
     end
 
     def self.from_native(native) # :nodoc:
-      allocate.tap { |broker| broker.instance_variable_set(:@native, native) }
+      allocate.tap { |broker| broker.send(:attach, native) }
     end
 
     # Returns immediately and connects in the background.
@@ -42,7 +42,7 @@ module Ticketing
                    client_name: nil, secret_file: nil, drain_timeout: nil)
       secret_file = secret_file.to_path if secret_file.respond_to?(:to_path)
       tls = tls_settings(tls == true ? {} : tls) if tls
-      @native = Native.call do
+      native = Native.call do
         settings = TicketingUniffi::BrokerSettings.new(
           addresses: addresses.flatten.map { |address| Native.text('address', address) },
           secret: secret, tls: tls || nil, expect_domain: expect_domain,
@@ -52,6 +52,7 @@ module Ticketing
         )
         TicketingUniffi::TicketBroker.with_drain_timeout(settings, Native.seconds('drain_timeout', drain_timeout))
       end
+      attach(native)
     end
 
     # Runs the block under the lock +key+, and returns its value unless the lock was lost. Yields a Ticket, or
@@ -79,7 +80,9 @@ module Ticketing
                              '`puts`, so use braces there. To lock without a block, call `unscoped_hold`'
       end
 
-      run(block, binding, hold: true) { |options| submit_any(key, options) }
+      # Reading the options from the `binding` would be too slow here.
+      options = { hold: true, wait:, lease:, min_remaining:, hold_at_least:, shared:, limit:, deadline:, keep: }
+      run(key, key.is_a?(Enumerable), options, cancellation, block)
     end
 
     # Like #hold, but returns the ticket, which is renewed until Holding#release ends the hold from any thread or
@@ -99,7 +102,7 @@ module Ticketing
                       deadline: nil, keep: nil, cancellation: nil)
       raise ArgumentError, 'unscoped_hold takes no block; to run one under the lock, call `hold`' if block_given?
 
-      run(nil, binding, hold: true) { |options| submit_any(key, options) }
+      run(key, key.is_a?(Enumerable), Native.options(binding).merge(hold: true), cancellation, nil)
     end
 
     # Like #hold, but does not wait by default, and returns nil if the lock is held. An outage is an error.
@@ -155,7 +158,7 @@ module Ticketing
     # then stays held until its lease expires.
     def acquire(key, wait: nil, lease: nil, min_remaining: nil, hold_at_least: nil, shared: false, limit: nil,
                 deadline: nil, resolve: false, keep: nil, cancellation: nil, &block)
-      run(block, binding, lock: !block.nil?) { |options| submit(key, options) }
+      run(key, false, Native.options(binding).merge(lock: !block.nil?), cancellation, block)
     end
 
     # Acquires 1 to 256 locks, all or none, and returns Tickets. Duplicate keys are ignored. Every client acquires
@@ -169,7 +172,7 @@ module Ticketing
     # Raises the same errors as #acquire, for the lock that could not be acquired.
     def acquire_all(keys, wait: nil, lease: nil, min_remaining: nil, hold_at_least: nil, shared: false, limit: nil,
                     deadline: nil, resolve: false, keep: nil, cancellation: nil, &block)
-      run(block, binding, lock: !block.nil?) { |options| submit_all(keys, options) }
+      run(keys, true, Native.options(binding).merge(lock: !block.nil?), cancellation, block)
     end
 
     # Tries once without queueing, and raises Timeout if the lock is held. Otherwise like #acquire.
@@ -188,7 +191,7 @@ module Ticketing
     # Raises the errors of #acquire, and Unsupported if the servers do not support elections. A block fails after a
     # loss, like that of #hold.
     def campaign(name, value, wait: nil, lease: nil, deadline: nil, cancellation: nil, &block)
-      options = Native.option_values(binding)
+      options = Native.option_text(Native.options(binding))
       args = [Native.text('name', name), Native.text('value', value), options]
       scope(block, cancellation:) do
         Acquiring.new(Native.call { @native.begin_campaign(*args) })
@@ -258,13 +261,13 @@ module Ticketing
     # order they were started.
     def begin_acquire(key, wait: nil, lease: nil, min_remaining: nil, hold_at_least: nil, shared: false, limit: nil,
                       deadline: nil, resolve: false)
-      submit(key, Native.option_values(binding))
+      submit(key, Native.option_text(Native.options(binding)))
     end
 
     # Starts #acquire_all and returns an AcquireAll without blocking.
     def begin_acquire_all(keys, wait: nil, lease: nil, min_remaining: nil, hold_at_least: nil, shared: false,
                           limit: nil, deadline: nil, resolve: false)
-      submit_all(keys, Native.option_values(binding))
+      submit_all(keys, Native.option_text(Native.options(binding)))
     end
 
     # Releases the lock granted with this token.
@@ -300,20 +303,25 @@ module Ticketing
 
     private
 
-    # Runs +block+ under the acquire that is started by yielding. +method+ is the binding of the public method.
-    def run(block, method, **kind)
-      options = Native.option_values(method, **kind)
-      prepare = :set_kept.to_proc if method.local_variable_get(:keep)
-      scope(block, cancellation: method.local_variable_get(:cancellation), prepare:) { yield options }
+    def attach(native)
+      @native = native
+      @registration = TicketingUniffi::Registration.of_broker(native)
+      @id = @registration.id
+    end
+
+    # Runs +block+ under the locks +keys+, or returns their ticket. Unless +is_set+, +keys+ is a single key.
+    def run(keys, is_set, options, cancellation, block)
+      text = Native.option_text(options)
+      scope(block, cancellation:, prepare: options[:keep] && :set_kept.to_proc) do
+        next submit_all(keys, text) if is_set
+
+        block ? Acquiring.new(DirectHold.new(@id, Native.text('key', keys), text)) : submit(keys, text)
+      end
     end
 
     def scope(block, cancellation:, prepare: nil, &start)
       ActiveRecordSupport.reject_open_transaction if block
       Scope.hold(block, cancellation:, prepare:, &start)
-    end
-
-    def submit_any(key, options)
-      key.is_a?(Enumerable) ? submit_all(key, options) : submit(key, options)
     end
 
     def submit(key, options)

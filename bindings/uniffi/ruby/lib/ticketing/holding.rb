@@ -14,7 +14,8 @@ module Ticketing
       @native = native
       @domain = grants.first.domain.freeze
       @kept = @monitor = @discards = nil
-      ObjectSpace.define_finalizer(self, self.class.finalizer(native))
+      # A direct hold calls it from its own finalizer, which saves a second one.
+      ObjectSpace.define_finalizer(self, self.class.finalizer(native)) if native.is_a?(TicketingUniffi::Tickets)
     end
 
     # A copy shares the lock. Ruby also copies the finalizer, which would warn while the original is in use.

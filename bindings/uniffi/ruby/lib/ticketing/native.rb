@@ -5,6 +5,7 @@ module Ticketing
   module Native # :nodoc: all
     ERRORS = TicketingUniffi::TicketError.constants.map { |name| TicketingUniffi::TicketError.const_get(name) }.freeze
     OPTION_TYPES = TicketingUniffi.option_types.to_h { |name, type| [name.to_sym, type.to_sym] }.freeze
+    DEFER_ALL = { Object => :never }.freeze
 
     class << self
       # Calls the native library. Native functions never block.
@@ -21,7 +22,7 @@ module Ticketing
       # Defers interrupts so that the block can store its result. A lock or queue entry that is not yet
       # assigned to a variable could not be released.
       def uninterruptible(&block)
-        Thread.handle_interrupt(Object => :never, &block)
+        Thread.handle_interrupt(DEFER_ALL, &block)
       end
 
       # Starts a request by yielding, and blocks until it completes. An interrupt cancels it.
@@ -44,8 +45,10 @@ module Ticketing
       # Takes the result of a completed request. An Indeterminate error verifies +acquire+.
       def response(pending, acquire = nil)
         response = call { pending.response }
-        return response unless response.failed?
+        response.failed? ? raise_failure(response, acquire) : response
+      end
 
+      def raise_failure(response, acquire = nil)
         others = response.others.map { |other| translate(other) }
         error = translate(response.error, others: others, loss_reason: response.loss_reason&.to_sym)
         error.acquire = acquire if error.is_a?(Indeterminate)
@@ -57,14 +60,16 @@ module Ticketing
         (OPTION_TYPES.keys & method.local_variables).to_h { |name| [name, method.local_variable_get(name)] }
       end
 
-      # Checks the types of those options and of the +fixed+ ones, and converts them.
-      def option_values(method, **fixed)
-        values = { seconds: {}, integer: {}, flag: {} }
-        options(method).merge!(fixed).compact.each do |name, value|
+      # Checks the types of +options+, and converts those that are set to the text that the native library reads.
+      def option_text(options)
+        text = +''
+        options.each do |name, value|
+          next if value.nil?
+
           type = OPTION_TYPES[name]
-          values[type][name.name] = type == :flag ? !!value : public_send(type, name, value)
+          text << "#{name.name}=#{type == :flag ? !!value : public_send(type, name, value)} "
         end
-        TicketingUniffi::OptionValues.new(**values)
+        text
       end
 
       # Converts a duration to a Float; nil stays nil. The native library validates the range.

@@ -48,12 +48,15 @@ module Ticketing
     def initialize
       @pid = Process.pid
       @native = TicketingUniffi::Waiter.new
+      @registration = TicketingUniffi::Registration.of_waiter(@native)
+      @id = @registration.id
       @io = IO.for_fd(@native.descriptor, autoclose: false)
     end
 
     # Whether the request has completed. If not, the descriptor becomes readable when it does.
     def poll(pending)
-      @native.poll(pending)
+      # A request on the direct path cannot be passed to a generated method.
+      pending.is_a?(TicketingUniffi::Pending) ? @native.poll(pending) : pending.poll(@id)
     end
 
     def wait_readable(timeout)
