@@ -43,6 +43,38 @@ class ThreadsTest < Minitest::Test
     waiting.join
   end
 
+  # The least that a fiber scheduler needs for blocks that wait only for locks.
+  class Scheduler
+    def initialize = @readers = {}
+    def fiber(&) = Fiber.new(&).tap(&:resume)
+    def block(*) = raise('a fiber blocked on something other than a descriptor')
+    alias unblock block
+    alias kernel_sleep block
+
+    def io_wait(io, events, _timeout)
+      @readers[io] = Fiber.current
+      Fiber.yield
+      events
+    end
+
+    def close
+      IO.select(@readers.keys, nil, nil, Support::TIMEOUT_SECS).first.each { @readers.delete(_1).resume } until @readers.empty?
+    end
+  end
+
+  def test_fibers_of_one_thread_take_turns
+    broker = connect
+    counter = 0
+    Thread.new do
+      Fiber.set_scheduler(Scheduler.new)
+      20.times do
+        # The inner call switches to other fibers between the read and the write.
+        Fiber.schedule { broker.hold('k') { counter = counter.then { |seen| broker.hold('inner') { seen + 1 } } } }
+      end
+    end.join
+    assert_equal 20, counter
+  end
+
   def test_interrupted_waiter_leaves_queue
     broker = connect
     held = broker.acquire('k')

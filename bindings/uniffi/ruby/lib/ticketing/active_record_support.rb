@@ -67,13 +67,14 @@ module Ticketing
       end
 
       # Yields the connections that the caller has checked out.
-      def each_connection(&)
-        pools.each { |pool| pool.with_connection(&) if pool.active_connection? }
+      def each_connection(&block)
+        pools.each { |pool| pool.with_connection(&block) if pool.active_connection? }
       end
 
       def pools
         handler = @base.connection_handler
-        return handler.connection_pool_list(:all) if ::ActiveRecord.version >= Gem::Version.new('7.1.a')
+        version = ::ActiveRecord::VERSION
+        return handler.connection_pool_list(:all) if ([version::MAJOR, version::MINOR] <=> [7, 1]) >= 0
 
         handlers = legacy_connection_handling? ? [handler] | @base.connection_handlers.values : [handler]
         handlers.flat_map(&:all_connection_pools)

@@ -159,6 +159,21 @@ class TransactionalFenceTest < TransactionalTest
     assert_equal 1, balance
   end
 
+  def test_it_does_not_join_a_transaction_that_another_thread_opens_after_the_check
+    caller = Thread.current
+    other = is_open = is_resumed = nil
+    trace = TracePoint.new(:return) do
+      other = Thread.new { Account.transaction { Support.until('the caller') { (is_open = true) && is_resumed && caller.stop? } } }
+      is_resumed = Support.until('the other transaction') { is_open }
+    end
+    @broker.hold(key) do |ticket|
+      trace.enable(target: Ticketing.const_get(:ActiveRecordSupport).method(:in_transaction?)) do
+        assert_equal 2, Account.fenced_transaction(ticket) { Account.connection.open_transactions }
+      end
+    end
+    other.join
+  end
+
   def test_several_threads_with_their_own_keys
     accounts = Array.new(4) { Account.create! }
     accounts.map { |account| Thread.new { Executor.wrap { 5.times { account.deposit(1) } } } }.each(&:join)
