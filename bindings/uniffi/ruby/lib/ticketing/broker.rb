@@ -237,7 +237,7 @@ module Ticketing
 
     # Takes over a detached lock from any process or language, for +lease+ seconds from now. +grant+ is a Grant, its
     # JSON text or the parsed Hash. The Ticket has a new fencing token, so a grant has only one adopter. An Array of
-    # grants returns Tickets; if one of them fails, those that were adopted are released.
+    # grants returns Tickets. If the first key in bytewise order fails, nothing changes. If another fails, all are released.
     #
     # +keep+ and +cancellation+ are as for #acquire. With a block, yields the ticket, releases it however the block
     # exits, and raises NotHeld with a +loss_reason+ if the lock was lost.
