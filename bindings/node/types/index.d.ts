@@ -264,7 +264,8 @@ export class TicketBroker {
     watch(name: string, options?: WatchOptions): AsyncIterableIterator<Leader | null>;
     /**
      * Takes over a lock that was detached by any client, in any language. The ticket has a new token and a renewed lease
-     * (default 60 s). A grant has one adopter.
+     * (default 60 s). A grant has one adopter. If a response is lost, the call repeats its request, and can last as long
+     * as the lease.
      *
      * Rejects with `TicketNotHeld` if the grant was already adopted or its lease has expired, `TicketInvalidInput` if it is
      * malformed, `TicketWrongDomain` if it is from another fencing domain, `TicketUnsupported` if the servers do not support
@@ -272,7 +273,7 @@ export class TicketBroker {
      */
     adopt(grant: GrantLike, lease?: AdoptOptions | undefined): Promise<Ticket>;
     /**
-     * Takes over multiple locks, in key order. If one fails, those that were already adopted are released.
+     * Takes over multiple locks. If the first key in bytewise order fails, nothing changes. If another fails, all are released.
      */
     adopt(grants: readonly GrantLike[], lease?: AdoptOptions | undefined): Promise<Tickets>;
     /**
