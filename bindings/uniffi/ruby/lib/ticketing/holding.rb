@@ -13,7 +13,7 @@ module Ticketing
     def initialize(native, grants) # :nodoc:
       @native = native
       @domain = grants.first.domain.freeze
-      @kept = @monitor = @discards = nil
+      @kept = @monitor = nil
       # A direct hold calls it from its own finalizer, which saves a second one.
       ObjectSpace.define_finalizer(self, self.class.finalizer(native)) if native.is_a?(TicketingUniffi::Tickets)
     end
@@ -124,9 +124,7 @@ module Ticketing
 
     # Releases the lock in the background, without blocking.
     def discard
-      # The outcome of a hold's block needs that of the release, and a collected request is cancelled.
-      is_in_hold = @discards && @native.is_hold && !ended?
-      Native.call { is_in_hold ? @discards << @native.begin_exit(false) : @native.discard }
+      Native.call { @native.discard }
       nil
     end
 
@@ -143,7 +141,6 @@ module Ticketing
 
     def start_block # :nodoc:
       Native.call { @native.start_block }
-      @discards = []
     end
 
     def end_block(has_failed) # :nodoc:
