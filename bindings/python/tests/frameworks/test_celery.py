@@ -2,7 +2,9 @@
 
 import contextlib
 import ipaddress
+import os
 import re
+import signal
 from collections import UserString, deque
 from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime, timedelta
@@ -65,6 +67,20 @@ def test_failed_acquire_is_requeued_unless_the_mode_gives_up(mode: Mode, failure
         expected: dict[Mode, str | None] = {"wait": "FAILURE", "skip": None} if failure == "timeout" else {"skip": "FAILURE"}
         assert (state and state.state) == expected.get(mode, "RETRY")
         assert app.control.purge() == (mode not in expected)
+
+
+@pytest.mark.parametrize("wait", [None, 1])
+def test_unresponsive_server_does_not_use_up_the_time_limit(server: Server, broker: TicketBroker, wait: int | None) -> None:
+    def job() -> None:
+        pass
+
+    with Celery(broker="memory://") as app, mock.patch.object(TicketBroker, "hold", wraps=broker.hold) as hold:
+        task = app.task(shared=False)(locked(broker, "key", wait=wait)(job))
+        server.process.send_signal(signal.SIGSTOP)
+        os.waitpid(server.process.pid, os.WUNTRACED)
+        state = build_tracer(task.name, task, app=app)("id", (), {}, {"id": "id"}).info.state
+        server.process.send_signal(signal.SIGCONT)
+    assert (state, hold.call_args.kwargs["deadline"]) == ("RETRY", (wait or 0) + 3)
 
 
 def test_a_task_that_calls_itself_is_not_sent_again(broker: TicketBroker) -> None:

@@ -40,6 +40,9 @@ from ._retry import Handover
 CONTENDED_HEADER = "ticketing_contended_secs"
 #: The default wait of `TicketBroker.hold`, which outlasts the lease of a crashed holder.
 HOLD_WAIT_SECS = 60
+#: How long a "retry" task waits for a response after its `wait`. An unresponsive server would otherwise hold it for up
+#: to 16 s, in which Celery's time limit could end the task before it is sent again.
+RESPONSE_SECS = 3
 #: The range of the random factor on `countdown`. Without it, tasks that collided once would return together.
 MIN_JITTER, MAX_JITTER = 0.5, 1.5
 #: Faults of the worker's client, not of the task. Such a worker would otherwise fail the whole queue within seconds.
@@ -96,7 +99,8 @@ def locked[**P, R](
 
     - `retry`, the default: sends the task again, after a random 0.5 to 1.5 times `countdown`. This does not count against
       `max_retries`, and bypasses a base class's `apply_async`. `wait` defaults to 0, so a task occupies no worker while
-      its key is held. An eager or direct call has no queue, and is handled as by `wait`.
+      its key is held. It waits 3 s longer for an unresponsive server. An eager or direct call has no queue, and is
+      handled as by `wait`.
     - `wait`: raises `TicketTimeout`. `wait` defaults to 60 s.
     - `skip`: returns `None`. `wait` defaults to 0. A retry or a redelivery is sent again as by `retry`, because the
       holder may be the task's own failed attempt. A redelivery is skipped after twice the `lease`
@@ -143,8 +147,8 @@ def locked[**P, R](
     # The lock of a crashed attempt has expired by then, even if a failover has extended it.
     expiry_secs = 2 * max(to_secs("lease", lease), hold_secs)
 
-    def lock(key: str, wait: Seconds | None) -> Lock:
-        return broker.hold(key, wait=wait, lease=lease, limit=limit, keep=keep, hold_at_least=hold_at_least)
+    def lock(key: str, wait: Seconds | None, deadline: float | None = None) -> Lock:
+        return broker.hold(key, wait=wait, deadline=deadline, lease=lease, limit=limit, keep=keep, hold_at_least=hold_at_least)
 
     def wait_secs(task: Any) -> float:
         if wait is not None:
@@ -157,11 +161,12 @@ def locked[**P, R](
 
     def acquire(stack: contextlib.ExitStack[bool | None], task: Any, key: str) -> Ticket:
         secs = wait_secs(task)
+        deadline = secs + RESPONSE_SECS if on_contention != "skip" and requeues_on_timeout(task) else None
         if not (hold_at_least and task) or task.request.called_directly:
-            return stack.enter_context(lock(key, secs))
+            return stack.enter_context(lock(key, secs, deadline))
         recheck_secs = secs + MAX_JITTER * countdown_secs
         handover = Handover(broker, task.request, key, hold_secs, recheck_secs, requeues_on_timeout(task))
-        return stack.enter_context(handover.hold(lambda key: lock(key, secs)))
+        return stack.enter_context(handover.hold(lambda key: lock(key, secs, deadline)))
 
     def decorate(function: Callable[P, R]) -> Callable[P, R | None]:
         signature = _task_signature(function)
