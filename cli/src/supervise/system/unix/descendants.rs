@@ -6,7 +6,8 @@
 //! supervisor's mark, which identifies orphans once the supervisor is dead.
 //!
 //! `su` and `sudo` also call `setsid`, for a job that they wait for. Such a session is followed until that job
-//! exits, and after a stop request until it is empty.
+//! exits, and after a stop request until it is empty. It is recognized only while its `su` is running, so the
+//! daemon of `su -c 'daemon &'` can survive.
 //!
 //! Signals go to whole groups where possible, because a concurrent fork cannot evade those.
 

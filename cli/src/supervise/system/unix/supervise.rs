@@ -1,4 +1,9 @@
 //! Supervises the command and terminates it before its lease expires.
+//!
+//! If `nsenter` or `unshare` starts `ticketing` directly in another PID namespace, it has no job control. Ctrl-Z
+//! then does not stop renewal, and a command that reads the terminal stops at its first read while it holds the
+//! lock. `--foreground` lets the command read, but the command then receives Ctrl-C twice, and its children are
+//! supervised only if `/proc` belongs to the namespace. An interactive shell in that namespace avoids all this.
 
 use std::io;
 use std::os::unix::process::CommandExt as _;

@@ -119,7 +119,8 @@ fn read_status(pid: Pid, field: &str) -> Option<String> {
 /// Marks this process and its future descendants. Async-signal-safe.
 ///
 /// The mark is the soft `RLIMIT_LOCKS`, which Linux has not enforced since 2.4.25. An environment variable
-/// would not survive `env -i` or a new process title, and programs close inherited descriptors.
+/// would not survive `env -i` or a new process title, and programs close inherited descriptors. The guard
+/// can miss an orphan that changes this limit, as with `ulimit -x`.
 pub(crate) fn set_mark(mark: Mark) {
     // Fails if the hard limit is not the default. Only the guard depends on the mark, and only for orphans.
     let _ = setrlimit(Resource::Locks, Rlimit { current: Some(mark.as_raw()), ..getrlimit(Resource::Locks) });
