@@ -67,14 +67,10 @@ storage, the restart grace, secrets, tenants or TLS which no source sets. Any ot
 resembles a known one, the server logs a suggestion.
 
 A relative path in the file is relative to the file's directory; in a flag or variable, to the working directory.
-The server expands neither `~` nor `$NAME`, and rejects a path that starts with one of them. It logs every path in
-absolute form. A relative path in the file is a startup error if the working directory has another `data-dir` or `state-dir`
-of that name with a server's files, or if the named file exists only there. In a flag or variable, a relative `data-dir` or
-`state-dir` must already have a server's files, so that a start in the wrong directory cannot lose locks. Set an absolute path instead.
+The server expands neither `~` nor `$NAME`. In a flag or variable, a new `data-dir` or `state-dir` needs an absolute path.
 
 Env files can leave quotes, surrounding whitespace or a trailing comment in a variable. The server removes them, except from a
-secret, and from a path that exists as written. Any other path with one of them, or with a placeholder such as `${NODE}`, must
-exist already, and causes a warning. With `--log-level debug`, the server logs the settings that it has read.
+secret, and from a path that exists as written. With `--log-level debug`, the server logs the settings that it has read.
 
 With little memory or few file descriptors, the `--max-*` defaults are [lower than listed](../operations/sizing.md#default-limits).
 
