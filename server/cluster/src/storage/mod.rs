@@ -22,9 +22,21 @@
 //! vote or an entry can violate Raft's safety for the whole cluster.
 //!
 //! The loss of each file is detected through another one: a WAL file through `acknowledged`,
-//! `acknowledged` or the snapshot through the log, and all of `node` through `lock`. Recovery
-//! rewrites the database and the newest WAL file, because the page cache may hold data whose fsync
-//! failed.
+//! `acknowledged` or the snapshot through the log, and all of `node` through `lock`.
+//!
+//! # Recovery
+//!
+//! Once it has checked that no running member is too old, a starting node:
+//!
+//! 1. Locks the data directory. Without `node`, it starts uninitialized, unless `lock` records that
+//!    a node existed.
+//! 2. Reads the checkpoint, and replays the WAL.
+//! 3. Rewrites the checkpoint and the newest WAL file, because the page cache may hold data whose
+//!    fsync failed. A checkpoint that an earlier release has left large is compacted.
+//! 4. Loads the snapshot, and computes the age of its leases and log entries. Downtime that cannot
+//!    be measured is not counted, so no lease expires early.
+//! 5. Queries its peers to detect a log regression, and then starts Raft, which applies the
+//!    committed entries.
 
 mod checkpoint;
 mod contents;
