@@ -2,6 +2,9 @@
 //!
 //! The server does not know which names its clients verify, and the change may be deliberate. It therefore uses the
 //! new certificate, and warns until a client has accepted it, and again while clients fail to connect to a removed name.
+//!
+//! The warning has gaps: a handshake does not name an IP address, so the clients of a removed one are not recognized. A
+//! restart forgets the old names, and the names of peer and admin certificates are not compared.
 
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -12,6 +12,9 @@
 //! The leader keeps sending its entries in every case, because it votes for no follower that lacks any. After seconds
 //! without contact it also stops naming itself, so that its clients look for a successor.
 //!
+//! A node that is no longer the leader cannot send its entries. So a cluster stops if the only node that reaches a
+//! majority needs the vote of a former leader that has restarted with a longer log.
+//!
 //! This state machine has no I/O and no clock. It counts intervals instead of time, because a leader that was paused
 //! has not read its responses yet.
 

@@ -11,8 +11,31 @@
 //! transfer leadership to a member that accepts that value unless it has to leave. A reload that returns to an older
 //! value is not a revocation, because that is what a stale file looks like.
 //!
-//! No rule can infer every intention from the files. Document any further case as a limit in the manual instead of
-//! adding a condition, because each condition multiplies the states that operators and other releases must handle.
+//! The exception ends when another node becomes the leader. Undoing the first step of a rotation brings back no value,
+//! so on the leader it is a revocation of the new secret. If the operator adds that secret again, the leader needs a
+//! reload too, because it does not transfer leadership to the nodes that have it.
+//!
+//! # Limits
+//!
+//! * A process knows only the values that it has accepted since its start, and those of its first file are equally old.
+//!   If it has restarted since a rotation began, a stale reload on the leader can count as a revocation.
+//! * A leader with a stale client secret stays for as long as no member that rejects its value has more sessions.
+//! * An unreachable voter counts with its last known values. A node that has not reached that voter since its own start
+//!   may therefore find no majority. The same applies to members that it has compared under different peer secrets.
+//! * A node without a tenant's credential lacks the secrets of that credential. A node that does not use a client CA, a
+//!   peer CA, a certificate issuer or an admin secret at all does not lack their values.
+//! * A new leader that still accepts a revoked value transfers leadership only if it lacks a replacement that a majority
+//!   accepts. For the client secret, the rule about sessions applies too.
+//! * A leader that has to leave prefers members without a problem, and only among them one that rejects a revoked value.
+//!   While a majority still accepts that value, a follower that has removed it has a problem, so transfers avoid it.
+//! * The leader cannot distinguish a revocation from a wrong file, so it logs a warning while other members accept a value
+//!   that it has removed.
+//! * A wrong secret on a majority makes the correct node the one with a problem. The cluster cannot simply follow the
+//!   clients, because one client with an old secret could then lock out the rest.
+//!
+//! No rule can infer every intention from the files. Document any further case as a limit here instead of adding a
+//! condition, because each condition multiplies the states that operators and other releases must handle. The manual
+//! has only the cases in which an operator must act.
 
 use crate::types::cluster_state::NodeId;
 use crate::types::fitness::{Fitness, Profile};

@@ -3,7 +3,8 @@
 //!
 //! A refused connection does not prove an exit: a proxy that restarts causes the same. So the follower
 //! first looks for evidence to the contrary. If it is still wrong, the cost is one needless election. Safety
-//! does not depend on it, because no read or write relies on the leader lease.
+//! does not depend on it, because no read or write relies on the leader lease. Conversely, a proxy that
+//! accepts connections without a backend hides an exit, and the failover then waits for the election timeout.
 //!
 //! A follower votes early only after its own observation, so a single follower cannot depose the leader.
 
