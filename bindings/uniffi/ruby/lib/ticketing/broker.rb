@@ -87,7 +87,8 @@ module Ticketing
 
     # Like #hold, but returns the ticket, which is renewed until Holding#release ends the hold from any thread or
     # fiber. With <tt>wait: 0</tt>, a held lock raises Timeout. A +cancellation+ governs only the wait. It may start
-    # inside an ActiveRecord transaction; release it only after that transaction has ended.
+    # inside an ActiveRecord transaction; release it only after that transaction has ended. That transaction may
+    # already have a snapshot, so read the protected rows with <tt>lock!</tt>, or use READ COMMITTED.
     #
     # A hold that is never released is like a block that hangs: garbage collection does not end it, and #close waits
     # for it until the +drain_timeout+. Its lease is then left to expire, as it is when the process exits. A ticket

@@ -48,6 +48,7 @@ module Ticketing
 
       def target(connection, table)
         name = connection.adapter_name
+        table = table.name if table.is_a?(Symbol)
         { dialect: DIALECTS.fetch(name, name), table: (Native.text('table', table) unless table.nil?) }
       end
 

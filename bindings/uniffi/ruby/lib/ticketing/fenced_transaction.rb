@@ -19,6 +19,9 @@ module Ticketing
     # Raises a FencingError if the guard rejects the ticket, and InvalidInput inside another transaction on this
     # database, except that of a transactional test. The block does not run in either case. Database errors pass
     # through, such as ActiveRecord::LockWaitTimeout behind a paused holder.
+    #
+    # Before version 0.4 of the timeout gem, Timeout.timeout ends a block with +throw+, after which ActiveRecord commits
+    # the block's writes so far, as in any transaction. Pass it an exception class to roll them back.
     def fenced_transaction(ticket, table: nil)
       raise ArgumentError, 'fenced_transaction requires a block' unless block_given?
 

@@ -89,7 +89,7 @@ class FencedTransactionTest < Minitest::Test
       error = assert_raises(Ticketing::UnusableFence) { Account.fenced_transaction(ticket, table: 'other') { flunk } }
       assert_includes error.message, 'CREATE TABLE other'
       Account.connection.execute(Ticketing.fence_schema(Account.connection, table: 'other'))
-      assert Account.fenced_transaction(ticket, table: 'other') { true }
+      assert Account.fenced_transaction(ticket, table: :other) { true }
     end
   end
 
