@@ -2,6 +2,7 @@ package ticketingotel_test
 
 import (
 	"testing"
+	"time"
 
 	"go.opentelemetry.io/otel"
 
