@@ -187,7 +187,7 @@ impl Service {
                 ("kotlin", &jvm("kotlin/target/classes:$(cat kotlin/target/classpath)", "ServiceKt"))
             }
             Self::C => ("c", r#""$TARGET/application/c""#),
-            // The manual shows service.sh verbatim, so it has no test hook.
+            // The manual links service.sh as an example, so it has no test hook.
             Self::Cli if hold => ("cli", r#"PATH="$TARGET/debug:$PATH" bash cli/work.sh calls"#),
             Self::Cli => ("cli", r#"PATH="$TARGET/debug:$PATH" bash cli/service.sh"#),
             Self::Spring => ("spring", &jvm(SPRING_CLASSPATH, "Service")),

@@ -44,10 +44,10 @@ def run_pytest(project: Path, *options: str, **files: str) -> subprocess.Complet
 
 def test_documented_examples_run(tmp_path: Path) -> None:
     modules = manual_modules()
-    tests = ["test_digests", "test_invoices", "test_reports"]
-    assert sorted(modules) == ["conftest", "digests", "invoices", "lock_server", "locks", "reports", *tests]
+    tests = ["test_digests", "test_invoices"]
+    assert sorted(modules) == ["conftest", "digests", "invoices", "lock_server", "locks", *tests]
     done = run_pytest(tmp_path, **modules, test_guide=block("docs/sdks/python.md", "python", "def test_"))
-    assert "5 passed" in done.stdout, done.stdout
+    assert "4 passed" in done.stdout, done.stdout
 
 
 @pytest.fixture

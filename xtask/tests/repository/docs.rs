@@ -87,16 +87,6 @@ fn guides_without_a_service_show_a_shutdown() {
 }
 
 #[test]
-fn cli_page_shows_its_service_verbatim() {
-    let (text, source) = (read("docs/reference/cli.md"), read("tests/sdk/application/cli/service.sh"));
-    let mut blocks = text.split("```").filter_map(|block| block.split_once('\n'));
-    assert!(
-        blocks.any(|(_, code)| code == source),
-        "copy tests/sdk/application/cli/service.sh into docs/reference/cli.md"
-    );
-}
-
-#[test]
 fn readme_is_short() {
     let words = read("README.md").split_whitespace().count();
     assert!(
