@@ -65,7 +65,7 @@ def is_string_like(value: Any) -> bool:
     if not has_own_str or not hasattr(value, "__iter__") or hasattr(value, "__next__"):
         return False
     text = str(value)
-    return list(islice(value, len(text) + 1)) == list(text)
+    return list(islice(cast("Iterable[object]", value), len(text) + 1)) == list(text)
 
 
 def describe_keys(keys: object) -> str:
