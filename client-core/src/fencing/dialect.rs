@@ -127,27 +127,35 @@ CREATE TABLE ticketing_fence (
     token    numeric(20, 0) NOT NULL
 )",
     // This statement must already bound the waits, because the upsert locks the table before it executes anything.
+    //
+    // Some drivers have it planned for every guard, which costs more than its execution. It therefore has no join, and
+    // `OFFSET 0` makes the planner look up the table and its primary key once.
     inspect: concat!(
         "\
 SELECT CASE current_setting('transaction_read_only') WHEN 'on' THEN 'read-only' ELSE
-       (WITH RECURSIVE part (id) AS (SELECT CAST(to_regclass(CAST(:table AS text)) AS oid)
-                                     UNION ALL SELECT inhrelid FROM pg_inherits JOIN part ON inhparent = id)
+       (WITH RECURSIVE part (id) AS (
+          SELECT CAST(rel AS oid)
+          UNION ALL SELECT unnest(ARRAY(SELECT inhrelid FROM pg_inherits WHERE inhparent = id)) FROM part)
         SELECT max((SELECT CAST(relpersistence AS text) FROM pg_class WHERE oid = id)) FROM part) END AS storage,
-       (SELECT string_agg(attname || ' ' || format_type(atttypid, atttypmod) ||
-                          coalesce((SELECT ' COLLATE ' || collname FROM pg_collation WHERE oid = attcollation
-                                       AND to_json(pg_collation) ->> 'collisdeterministic' = 'false'), '') ||
-                          CASE WHEN indrelid IS NULL THEN '' ELSE ' PRIMARY KEY' END, ', ' ORDER BY attname)
-          FROM pg_attribute LEFT JOIN pg_index ON indrelid = attrelid AND indisprimary AND attnum = ANY (indkey)
-         WHERE attrelid = to_regclass(CAST(:table AS text)) AND NOT attisdropped
-           AND (attname IN ('lock_key', 'domain', 'token') OR indrelid IS NOT NULL)) AS columns,
+       array_to_string(ARRAY(
+         SELECT concat(attname, ' ', format_type(atttypid, atttypmod),
+                       (SELECT concat(' COLLATE ', collname) FROM pg_collation WHERE oid = nullif(attcollation, 100)
+                           AND to_json(pg_collation) ->> 'collisdeterministic' = 'false'),
+                       CASE WHEN attnum = ANY (pk) THEN ' PRIMARY KEY' END)
+           FROM pg_attribute
+          WHERE attrelid = rel AND NOT attisdropped AND (attname IN ('lock_key', 'domain', 'token') OR attnum = ANY (pk))
+          ORDER BY attname), ', ') AS columns,
        CASE WHEN NOT pg_is_in_recovery() THEN CAST(txid_current() AS text) END AS tx
-  FROM ",
-        bound_lock_waits!()
+  FROM (SELECT rel, (SELECT indkey FROM pg_index WHERE indrelid = rel AND indisprimary) AS pk
+          FROM ROWS FROM (to_regclass(CAST(:table AS text)), ",
+        bound_lock_waits!(),
+        ") AS named (rel) OFFSET 0) AS fence"
     ),
     qualify: ("CAST(:table AS text)", "CAST(:schema AS text) || '.' || CAST(:table AS text)"),
     // Permanent. A crash truncates an unlogged table or partition (`u`), and a temporary one (`t`) is per session.
     storage: "p",
-    // A nondeterministic collation would merge keys. `to_json` reads a column that PostgreSQL 11 lacks.
+    // A nondeterministic collation would merge keys. The default one, with OID 100, is always deterministic.
+    // `to_json` reads a column that PostgreSQL 11 lacks.
     columns: &["domain text, lock_key text PRIMARY KEY, token numeric(20,0)"],
     read_only_errors: &[],
 };
