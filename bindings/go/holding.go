@@ -85,12 +85,8 @@ func (h *holding) Remaining() time.Duration {
 	if h == nil {
 		return 0
 	}
-	grants := h.grants()
-	remaining := grants[0].Remaining
-	for _, grant := range grants[1:] {
-		remaining = min(remaining, grant.Remaining)
-	}
-	return remaining
+	defer runtime.KeepAlive(h)
+	return h.handle.Remaining()
 }
 
 func (h *holding) Renew(ctx context.Context, lease time.Duration) error {

@@ -70,6 +70,22 @@ func TestExpiredLeaseIsNeverHandedToTheCaller(t *testing.T) {
 	expect(t, errorOf(waiter.Wait()), ticketing.ErrInsufficientLease)
 }
 
+func TestRemainingIsZeroOnceTheLocksAreNotHeld(t *testing.T) {
+	t.Parallel()
+	broker := ticketingtest.Start(t).Connect(t)
+	released := must(broker.AcquireAll(t.Context(), []string{"a", "b"}, longLease))
+	detached := must(broker.AcquireAll(t.Context(), []string{"c", "d"}, longLease))
+	grants := released.Grants()
+	if remaining := released.Remaining(); remaining <= 0 || remaining > min(grants[0].Remaining, grants[1].Remaining) {
+		t.Errorf("%v remaining after %+v", remaining, grants)
+	}
+	expect(t, released.Release(), nil)
+	must(detached.Detach())
+	if released.Remaining() != 0 || detached.Remaining() != 0 {
+		t.Errorf("%v remaining after the release, and %v after the detach", released.Remaining(), detached.Remaining())
+	}
+}
+
 func TestDoReleasesHoweverWorkExits(t *testing.T) {
 	t.Parallel()
 	broker := ticketingtest.Start(t).Connect(t)

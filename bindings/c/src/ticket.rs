@@ -46,6 +46,13 @@ pub extern "C" fn ticketing_ticket_is_nested(ticket: TicketHandle) -> c_int {
     caught(|| Ok(TICKETS.get(ticket.id)?.is_nested())).unwrap_or(false).into()
 }
 
+/// Returns a lower bound on the shortest remaining lease of a ticket's locks, in seconds. It is 0
+/// once they are no longer held, and for an invalid handle.
+#[unsafe(no_mangle)]
+pub extern "C" fn ticketing_ticket_remaining(ticket: TicketHandle) -> f64 {
+    caught(|| Ok(TICKETS.get(ticket.id)?.remaining())).unwrap_or(0.0)
+}
+
 /// Frees a ticket without blocking. The lock is released in the background, best effort, for up to
 /// 5 s; if that fails, the lease expires. A block ends as with ticketing_ticket_exit. A zero handle
 /// is ignored.

@@ -94,8 +94,9 @@ static void detach_is_rejected(void)
     size_t count;
     EXPECT(TICKETING_INVALID_INPUT, ticketing_ticket_detach(ticket, &grant));
     EXPECT(TICKETING_INVALID_INPUT, ticketing_ticket_detach_all(ticket, &grant, 1, &count));
-    CHECK(!ticketing_should_stop(ticket));
+    CHECK(!ticketing_should_stop(ticket) && ticketing_ticket_remaining(ticket) > 0);
     OK(ticketing_ticket_exit(ticket));
+    CHECK(ticketing_ticket_remaining(ticket) == 0);
 }
 
 static void withdrawn_wait_has_no_event(void)

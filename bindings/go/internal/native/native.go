@@ -342,6 +342,12 @@ func (t Ticket) IsNested() bool {
 	return C.ticketing_ticket_is_nested(t.c()) != 0
 }
 
+// Remaining returns the shortest remaining lease, or 0 if the ticket was freed.
+func (t Ticket) Remaining() time.Duration {
+	defer leave(enter())
+	return decodeSeconds(C.ticketing_ticket_remaining(t.c()))
+}
+
 // ShouldStop reads the clock, and reports a loss, a stop request or a release.
 func (t Ticket) ShouldStop() bool {
 	defer leave(enter())
@@ -392,12 +398,16 @@ func ParseGrant(json []byte) (Grant, error) {
 }
 
 func copyGrant(from *C.ticketing_grant) Grant {
-	const maxSeconds = 1e9 // fits in a time.Duration
 	grant := decodeGrant(from.token, from.owner, from.has_domain, &from.domain)
 	grant.Share = decodeShare(from.generation, from.slot, from.share_limit)
 	grant.Key = C.GoStringN(&from.key[0], C.int(from.key_len))
-	grant.Remaining = time.Duration(min(float64(from.remaining), maxSeconds) * float64(time.Second))
+	grant.Remaining = decodeSeconds(from.remaining)
 	return grant
+}
+
+func decodeSeconds(seconds C.double) time.Duration {
+	const maxSeconds = 1e9 // fits in a time.Duration
+	return time.Duration(min(float64(seconds), maxSeconds) * float64(time.Second))
 }
 
 // KeyFor maps a name to a valid key. It fails only if the name exceeds the ABI's length limit.
