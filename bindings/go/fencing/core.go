@@ -9,11 +9,19 @@ import (
 
 // request is the input of the core's fence, which has no state of its own.
 type request struct {
-	Dialect     Dialect           `json:"dialect"`
-	Table       string            `json:"table,omitempty"`
-	Placeholder string            `json:"placeholder,omitempty"`
-	Locks       []ticketing.Grant `json:"locks,omitzero"`
-	Responses   []any             `json:"responses,omitempty"` // a row or an error message for each earlier statement
+	Dialect     Dialect `json:"dialect"`
+	Table       string  `json:"table,omitempty"`
+	Placeholder string  `json:"placeholder,omitempty"`
+	Locks       []lock  `json:"locks,omitzero"`
+	Responses   []any   `json:"responses,omitempty"` // a row or an error message for each earlier statement
+}
+
+// lock is the part of a grant that the fence reads. Every step encodes all locks, and Grant.MarshalJSON is much slower.
+type lock struct {
+	Key    string `json:"key"`
+	Token  uint64 `json:"token,string"`
+	Domain string `json:"domain,omitempty"`
+	*ticketing.Share
 }
 
 // step is a statement to execute, or a verdict.

@@ -99,14 +99,18 @@ func GuardPgx[R Row](ctx context.Context, fence Fence, tx PgxTx[R], grants ...ti
 
 // check runs the core's statements with execute, which returns the first row.
 func (f Fence) check(grants []ticketing.Grant, execute func(*step) ([]*string, error)) error {
-	r := request{Dialect: f.Dialect, Table: f.Table, Placeholder: "?", Locks: append([]ticketing.Grant{}, grants...)}
+	r := request{Dialect: f.Dialect, Table: f.Table, Placeholder: "?", Locks: make([]lock, len(grants))}
 	if f.Dialect == PostgreSQL {
 		r.Placeholder = "$1"
 	}
-	for _, grant := range grants {
+	for i, grant := range grants {
 		// The JSON encoder would replace invalid bytes, and so fence another key.
 		if !utf8.ValidString(grant.Key) {
 			return invalid("invalid key %q: expected UTF-8", grant.Key)
+		}
+		r.Locks[i] = lock{Key: grant.Key, Token: grant.Token, Domain: grant.Domain}
+		if grant.Share != (ticketing.Share{}) {
+			r.Locks[i].Share = &grants[i].Share
 		}
 	}
 	var driverErr error
