@@ -4,6 +4,7 @@ import static java.util.Objects.requireNonNull;
 
 import io.github.ticketinglock.internal.DeferredResults;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CompletionException;
 import java.util.concurrent.CompletionStage;
 import org.jspecify.annotations.Nullable;
 
@@ -24,7 +25,9 @@ final class AsyncBlock<H extends LockHandle, T extends @Nullable Object> {
     }
 
     CompletableFuture<T> runAfter(CompletableFuture<H> acquire) {
-        result.whenComplete((value, error) -> acquire.cancel(false));
+        // A stage wraps any other exception in a new one, whose stack trace costs more than the cancellation itself.
+        result.handle(
+                (value, error) -> acquire.isDone() || acquire.completeExceptionally(new CompletionException(error)));
         acquire.thenAccept(this::start).exceptionally(error -> {
             finish(null, error);
             return null;
