@@ -6,6 +6,8 @@ require (
 	// 4.18.2 requires rueidiscompat 1.0.80, which could not be downloaded.
 	github.com/go-redsync/redsync/v4 v4.18.1
 	github.com/redis/go-redis/v9 v9.24.1
+	github.com/redis/rueidis v1.0.80
+	github.com/redis/rueidis/rueidiscompat v1.0.79
 	github.com/ticketing-lock/ticketing/bindings/go v0.0.0
 	go.etcd.io/etcd/client/v3 v3.7.5
 )

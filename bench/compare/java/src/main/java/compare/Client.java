@@ -9,6 +9,7 @@ import java.util.Map;
 import java.util.Properties;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.TimeUnit;
+import java.util.function.Function;
 import org.redisson.Redisson;
 import org.redisson.api.RLock;
 import org.redisson.api.RPermitExpirableSemaphore;
@@ -33,9 +34,10 @@ record Client(String versions, Primitive primitive, Hold hold, Runnable close) {
             case "ticketing" -> ticketing(address, Primitive.EXCLUSIVE);
             case "ticketing_semaphore" -> ticketing(address, Primitive.SEMAPHORE);
             case "ticketing_read_write" -> ticketing(address, Primitive.READ_WRITE);
-            case "redisson_fair" -> redisson(address, Primitive.EXCLUSIVE);
-            case "redisson_semaphore" -> redisson(address, Primitive.SEMAPHORE);
-            case "redisson_read_write" -> redisson(address, Primitive.READ_WRITE);
+            case "redisson" -> redisson(address, Primitive.EXCLUSIVE, Client::plainLock);
+            case "redisson_fair" -> redisson(address, Primitive.EXCLUSIVE, Client::fairLock);
+            case "redisson_semaphore" -> redisson(address, Primitive.SEMAPHORE, Client::permits);
+            case "redisson_read_write" -> redisson(address, Primitive.READ_WRITE, Client::readWriteLock);
             default -> throw new IllegalArgumentException("unknown client " + name + ": see CONTENDERS in clients.py");
         };
     }
@@ -54,7 +56,8 @@ record Client(String versions, Primitive primitive, Hold hold, Runnable close) {
         return new Client(version("io.github.ticketing-lock", "ticketing"), primitive, hold, broker::close);
     }
 
-    private static Client redisson(String address, Primitive primitive) throws IOException {
+    private static Client redisson(String address, Primitive primitive, Function<RedissonClient, Hold> lock)
+            throws IOException {
         Config config = new Config();
         config.useSingleServer().setAddress("redis://" + address);
         RedissonClient redisson = Redisson.create(config);
@@ -62,17 +65,23 @@ record Client(String versions, Primitive primitive, Hold hold, Runnable close) {
                 .getInstance()
                 .info(InfoSection.SERVER)
                 .get("redis_version");
-        Hold hold = switch (primitive) {
-            case EXCLUSIVE -> (key, limit, work) -> hold(redisson.getFairLock(key), work);
-            case SEMAPHORE -> permits(redisson);
-            case READ_WRITE ->
-                (key, limit, work) -> {
-                    RReadWriteLock lock = redisson.getReadWriteLock(key);
-                    hold(limit == 1 ? lock.writeLock() : lock.readLock(), work);
-                };
-        };
         String versions = version("org.redisson", "redisson") + ", Redis " + server;
-        return new Client(versions, primitive, hold, redisson::shutdown);
+        return new Client(versions, primitive, lock.apply(redisson), redisson::shutdown);
+    }
+
+    private static Hold plainLock(RedissonClient redisson) {
+        return (key, limit, work) -> hold(redisson.getLock(key), work);
+    }
+
+    private static Hold fairLock(RedissonClient redisson) {
+        return (key, limit, work) -> hold(redisson.getFairLock(key), work);
+    }
+
+    private static Hold readWriteLock(RedissonClient redisson) {
+        return (key, limit, work) -> {
+            RReadWriteLock lock = redisson.getReadWriteLock(key);
+            hold(limit == 1 ? lock.writeLock() : lock.readLock(), work);
+        };
     }
 
     private static void hold(RLock lock, Runnable work) {
