@@ -25,7 +25,8 @@ final class AsyncBlock<H extends LockHandle, T extends @Nullable Object> {
     }
 
     CompletableFuture<T> runAfter(CompletableFuture<H> acquire) {
-        // A stage wraps any other exception in a new one, whose stack trace costs more than the cancellation itself.
+        // Each dependent stage wraps an exception unless it is a CompletionException, and those stack traces cost more
+        // than the cancellation itself.
         result.handle(
                 (value, error) -> acquire.isDone() || acquire.completeExceptionally(new CompletionException(error)));
         acquire.thenAccept(this::start).exceptionally(error -> {
