@@ -11,7 +11,7 @@ use crate::request::{
 
 /// Extends the lease to lease seconds from now (1 s to 250 s). Retries for up to 5 s on any usable
 /// connection. The token and the handle stay the same on every outcome. A renewal never shortens
-/// the lease; ticketing_ticket_info returns the time remaining.
+/// the lease; ticketing_ticket_remaining returns the time remaining.
 ///
 /// On failure, the previous expiry stands.
 /// TICKETING_NOT_HELD: the lease has expired, and another client may hold the lock.

@@ -47,7 +47,8 @@ pub extern "C" fn ticketing_ticket_is_nested(ticket: TicketHandle) -> c_int {
 }
 
 /// Returns a lower bound on the shortest remaining lease of a ticket's locks, in seconds. It is 0
-/// once they are no longer held, and for an invalid handle.
+/// once they are no longer held, and for an invalid handle. It stays positive after a stop request,
+/// so check ticketing_should_stop to decide whether the work may continue.
 #[unsafe(no_mangle)]
 pub extern "C" fn ticketing_ticket_remaining(ticket: TicketHandle) -> f64 {
     caught(|| Ok(TICKETS.get(ticket.id)?.remaining())).unwrap_or(0.0)
