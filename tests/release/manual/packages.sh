@@ -61,8 +61,8 @@ use_musl() {
 }
 
 build_cargo() {
-    # The README lists the required tools inline, not in a code block.
-    grep -o -m 1 'apt install [^`]*' "$pages/README.md" | sh -ex
+    # The manual names a C compiler and make, but not their packages.
+    apt-get install gcc libc6-dev make
     follow docs/install.md "--path server" '/^ticketing-server/d'
 }
 
