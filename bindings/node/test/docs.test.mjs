@@ -54,7 +54,7 @@ test('the TypeScript examples compile and run', async (t) => {
     }),
   );
   const options = ['--strict', '--module', 'nodenext', '--target', 'esnext', '--lib', 'esnext', '--types', 'node'];
-  execFileSync(process.execPath, [tsc, ...options, ...files], { cwd: directory, stdio: 'inherit' });
+  execFileSync(process.execPath, [tsc(), ...options, ...files], { cwd: directory, stdio: 'inherit' });
   for (const file of files) {
     const { code, text } = await new Process(t, process.execPath, [path.join(directory, file.replace('.mts', '.mjs'))]).ended;
     assert.equal(code, 0, text);
@@ -66,7 +66,7 @@ test('the example of adopt passes a strict type check', async (t) => {
   const directory = await project(t);
   await writeFile(path.join(directory, 'adopt.mts'), examples('bindings/node/reference.md', 'js').find((source) => source.includes('.adopt(')));
   const options = ['--strict', '--noEmit', '--module', 'nodenext', '--target', 'esnext', '--types', 'node'];
-  execFileSync(process.execPath, [tsc, ...options, 'adopt.mts'], { cwd: directory, stdio: 'inherit' });
+  execFileSync(process.execPath, [tsc(), ...options, 'adopt.mts'], { cwd: directory, stdio: 'inherit' });
 });
 
 test('the adapter of the migration page locks, unlocks and reports a loss', async (t) => {

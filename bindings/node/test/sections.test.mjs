@@ -136,7 +136,7 @@ const lowered = (code) => new Function(`${code}; return awaitUsing;`)();
 function compileWithTsc(source) {
   using directory = mkdtempDisposableSync(path.join(tmpdir(), 'ticketing-'));
   writeFileSync(path.join(directory.path, 'block.ts'), source);
-  execFileSync(process.execPath, [tsc, '--noCheck', '--target', 'es2022', 'block.ts'], { cwd: directory.path });
+  execFileSync(process.execPath, [tsc(), '--noCheck', '--target', 'es2022', 'block.ts'], { cwd: directory.path });
   return readFileSync(path.join(directory.path, 'block.js'), 'utf8');
 }
 

@@ -18,8 +18,8 @@ const TIMEOUT_MS = 60_000;
 export const packageRoot = fileURLToPath(new URL('..', import.meta.url));
 export const repository = path.join(packageRoot, '..', '..');
 
-/** The TypeScript compiler. `node_modules/.bin/tsc` could be that of the declaration generator. */
-export const tsc = path.join(packageRoot, 'node_modules/typescript/bin/tsc');
+/** Finds the TypeScript compiler, in any parent's `node_modules`. `.bin/tsc` could be that of the declaration generator. */
+export const tsc = () => fileURLToPath(new URL('bin/tsc', import.meta.resolve('typescript/package.json')));
 
 /** Cargo's output directory. */
 export const built = process.env.TICKETING_BUILT ?? path.join(repository, 'target', 'debug');

@@ -17,7 +17,7 @@ const typeFiles = path.join(packageRoot, 'types');
 async function strictProject(t) {
   const directory = await project(t);
   const strict = ['--strict', '--noEmit', '--exactOptionalPropertyTypes', '--noUncheckedIndexedAccess'];
-  const command = [tsc, ...strict, '--target', 'es2022', '--types', 'node', '--lib', 'es2022,esnext.disposable'];
+  const command = [tsc(), ...strict, '--target', 'es2022', '--types', 'node', '--lib', 'es2022,esnext.disposable'];
   const compile = (...args) => {
     const { stdout, stderr } = spawnSync(process.execPath, [...command, ...args], { cwd: directory, encoding: 'utf8' });
     return stdout + stderr;
