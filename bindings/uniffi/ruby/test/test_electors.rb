@@ -99,7 +99,10 @@ class ElectorsTest < Minitest::Test
   end
 
   def test_an_ensure_clause_that_hangs_at_exit_gets_a_stop_request_and_then_a_loss
-    program = ruby(<<~RUBY)
+    # On a busy machine, either of the elector's threads can start late.
+    programs = [[0, 0], [1, 0], [0, 1]].map { |delays| ruby(<<~RUBY) }
+      delays = #{delays}
+      Thread.define_singleton_method(:new) { |&block| start(delays.shift) { |delay| sleep(delay) && block.call } }
       started = Queue.new
       broker.elector('k', 'a') do |ticket|
         started.close
@@ -110,7 +113,7 @@ class ElectorsTest < Minitest::Test
       end.start
       started.pop
     RUBY
-    program.line(/lost: true/)
+    programs.each { |program| program.line(/lost: true/) }
   end
 
   # Minitest 6 has no `stub`.

@@ -42,8 +42,10 @@ module Ticketing
     def start
       # A #stop during the first term must find the thread.
       started = Queue.new
-      thread = Thread.new { campaign if started.pop }
-      Thread.new { supervise(thread) }
+      # A thread that is killed before it has run skips its +ensure+ clause, so no term starts before its supervisor.
+      supervised = Queue.new
+      thread = Thread.new { campaign if started.pop && supervised.pop }
+      Thread.new { supervise(thread, supervised) }
       Native.uninterruptible do
         Native.call { @native.start }
         started << (@thread = thread)
@@ -117,7 +119,8 @@ module Ticketing
 
     # At exit, Ruby kills all threads and waits for their +ensure+ clauses without a limit, while the lease is
     # renewed. An +at_exit+ hook would be too early: Sinatra and Minitest run the whole program in theirs.
-    def supervise(thread)
+    def supervise(thread, supervised)
+      supervised << true
       thread.join
     ensure
       if !Thread.main.alive? && thread == @thread
