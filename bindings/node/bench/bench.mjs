@@ -2,7 +2,7 @@
 //
 //   node bench/bench.mjs ADDR[,ADDR…] [contended|own-key|sequential] [--tasks N] [--keys N] [--cycles N]
 //
-// `BENCH_CALL=hold` measures `hold`, and `BENCH_CALL=keep` measures `withLock` with auto-renewal.
+// `BENCH_CALL=hold` measures `hold` with its defaults, and `BENCH_CALL=keep` with a time limit. Otherwise the lease is not renewed.
 
 import { setImmediate as pause } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
@@ -44,8 +44,8 @@ let [taken, done, errors, firstError] = [0, 0, 0, null];
 const block =
   {
     hold: (key, section) => broker.hold(key, section),
-    keep: (key, section) => broker.withLock(key, { wait: WAIT, lease: LEASE, keep: KEEP }, section),
-  }[process.env.BENCH_CALL] ?? ((key, section) => broker.withLock(key, { wait: WAIT, lease: LEASE }, section));
+    keep: (key, section) => broker.hold(key, { wait: WAIT, lease: LEASE, keep: KEEP }, section),
+  }[process.env.BENCH_CALL] ?? ((key, section) => broker.hold(key, { wait: WAIT, lease: LEASE, keep: 0 }, section));
 
 async function cycle(number) {
   // Concurrent cycles have consecutive numbers, so they spread evenly over the keys.

@@ -30,7 +30,7 @@
  * @import { CampaignOptions, WatchOptions } from './election.js'
  * @import { ElectorOptions } from './elector.js'
  * @import { BrokerOptions, ConnectOptions, EnvOptions } from './input.js'
- * @import { AcquireOptions, HoldOptions, LockOptions, Preset } from './params.js'
+ * @import { AcquireOptions, HoldOptions } from './params.js'
  */
 
 const { Acquire, AcquireAll, HoldCall } = require('./acquire.js');
@@ -43,7 +43,7 @@ const { TicketTimeout } = require('./errors.js');
 const { Holding } = require('./holding.js');
 const input = require('./input.js');
 const native = require('./native.js');
-const { acquireParams, checkCallback, holdParams, isUnscoped, splitCallback } = require('./params.js');
+const { HOLD_OPTIONS, acquireParams, checkCallback, holdParams, isUnscoped, splitCallback } = require('./params.js');
 const { Ticket } = require('./ticket.js');
 const { Tickets } = require('./tickets.js');
 
@@ -213,14 +213,9 @@ class TicketBroker {
   async hold(key, ...args) {
     const [given, critical] = splitCallback(args[0], args[1]);
     if (!isUnscoped(args)) checkCallback(critical);
-    return await this.#hold('hold', key, given, critical);
-  }
-
-  /** @type {(preset: Preset, key: any, options: unknown, section: unknown) => Promise<any>} */
-  #hold(preset, key, options, section) {
     const isMultiLock = typeof key === 'object' && key !== null;
-    const params = holdParams(preset, isMultiLock ? input.keys(key, MAX_KEY_LIST) : input.text('key', key), options);
-    return new HoldCall(this.#bridge).hold(params, section);
+    const params = holdParams(isMultiLock ? input.keys(key, MAX_KEY_LIST) : input.text('key', key), given);
+    return await new HoldCall(this.#bridge).hold(params, critical);
   }
 
   /**
@@ -269,7 +264,20 @@ class TicketBroker {
    * @param {any} [section]
    */
   async tryHold(key, options, section) {
-    return await attempt(options, section, (given, fn) => this.hold(key, given, fn));
+    const [given = {}, critical] = splitCallback(options, section);
+    checkCallback(critical);
+    const { wait } = input.options('options', given, HOLD_OPTIONS);
+    let hasStarted = false;
+    try {
+      const value = await this.hold(key, { ...given, wait: wait ?? 0 }, (ticket, signal) => {
+        hasStarted = true;
+        return critical(ticket, signal);
+      });
+      return { skipped: false, value };
+    } catch (error) {
+      if (hasStarted || !(error instanceof TicketTimeout)) throw error;
+      return { skipped: true };
+    }
   }
 
   /**
@@ -387,103 +395,6 @@ class TicketBroker {
       if (wait !== undefined) throw input.typeError('wait', 'omitted in tryAcquire', wait);
       return acquireParams(name, lease && { ...options, wait: 0 });
     });
-  }
-
-  /**
-   * A second name for `hold` with a callback.
-   *
-   * @template T
-   * @overload
-   * @param {string} key
-   * @param {(ticket: Ticket, signal: AbortSignal) => T | PromiseLike<T>} fn
-   * @returns {Promise<T>}
-   */
-  /**
-   * Runs `fn` under a lock that is acquired with `options`. A `lease` without `keep` is a time limit: it is not renewed,
-   * and the call rejects if `fn` outlasts it.
-   *
-   * @template T
-   * @overload
-   * @param {string} key
-   * @param {LockOptions | undefined} options
-   * @param {(ticket: Ticket, signal: AbortSignal) => T | PromiseLike<T>} fn
-   * @returns {Promise<T>}
-   */
-  /**
-   * Runs `fn` under multiple locks, which are acquired like `acquireAll`.
-   *
-   * @template T
-   * @overload
-   * @param {Keys} keys
-   * @param {(tickets: Tickets, signal: AbortSignal) => T | PromiseLike<T>} fn
-   * @returns {Promise<T>}
-   */
-  /**
-   * Runs `fn` under multiple locks that are acquired with `options`.
-   *
-   * @template T
-   * @overload
-   * @param {Keys} keys
-   * @param {LockOptions | undefined} options
-   * @param {(tickets: Tickets, signal: AbortSignal) => T | PromiseLike<T>} fn
-   * @returns {Promise<T>}
-   */
-  /**
-   * @param {any} key
-   * @param {any} options
-   * @param {any} [section]
-   */
-  async withLock(key, options, section) {
-    const [given, critical] = splitCallback(options, section);
-    checkCallback(critical);
-    return await this.#hold('lock', key, given, critical);
-  }
-
-  /**
-   * A second name for `tryHold`.
-   *
-   * @template T
-   * @overload
-   * @param {string} key
-   * @param {(ticket: Ticket, signal: AbortSignal) => T | PromiseLike<T>} fn
-   * @returns {Promise<Attempt<T>>}
-   */
-  /**
-   * Tries to acquire the lock with `options`, in which `wait` defaults to 0. A `lease` without `keep` is a time limit.
-   *
-   * @template T
-   * @overload
-   * @param {string} key
-   * @param {LockOptions | undefined} options
-   * @param {(ticket: Ticket, signal: AbortSignal) => T | PromiseLike<T>} fn
-   * @returns {Promise<Attempt<T>>}
-   */
-  /**
-   * Skips `fn` if any of multiple locks is held.
-   *
-   * @template T
-   * @overload
-   * @param {Keys} keys
-   * @param {(tickets: Tickets, signal: AbortSignal) => T | PromiseLike<T>} fn
-   * @returns {Promise<Attempt<T>>}
-   */
-  /**
-   * Tries to acquire multiple locks with `options`.
-   *
-   * @template T
-   * @overload
-   * @param {Keys} keys
-   * @param {LockOptions | undefined} options
-   * @param {(tickets: Tickets, signal: AbortSignal) => T | PromiseLike<T>} fn
-   * @returns {Promise<Attempt<T>>}
-   */
-  /**
-   * @param {any} key
-   * @param {any} options
-   * @param {any} [section]
-   */
-  async tryWithLock(key, options, section) {
-    return await attempt(options, section, (given, fn) => this.withLock(key, given, fn));
   }
 
   /**
@@ -721,30 +632,6 @@ class TicketBroker {
    */
   [inspect](_depth, options, inspectValue) {
     return `TicketBroker ${inspectValue(this.toJSON(), options)}`;
-  }
-}
-
-/**
- * Runs a block whose `wait` defaults to 0, and reports a timeout of its acquire as a skip.
- *
- * @param {any} options
- * @param {any} section
- * @param {(options: any, fn: (ticket: unknown, signal: AbortSignal) => unknown) => Promise<unknown>} block
- */
-async function attempt(options, section, block) {
-  const [given = {}, critical] = splitCallback(options, section);
-  checkCallback(critical);
-  if (typeof given !== 'object' || given === null) throw input.typeError('options', 'an object', given);
-  let hasStarted = false;
-  try {
-    const value = await block({ ...given, wait: given.wait ?? 0 }, (ticket, signal) => {
-      hasStarted = true;
-      return critical(ticket, signal);
-    });
-    return { skipped: false, value };
-  } catch (error) {
-    if (hasStarted || !(error instanceof TicketTimeout)) throw error;
-    return { skipped: true };
   }
 }
 

@@ -30,14 +30,6 @@
  */
 
 /**
- * The time limit of `withLock` and `tryWithLock`.
- *
- * @typedef {object} Keeping
- * @property {number | undefined} [keep] The maximum time, in seconds, to auto-renew the lease. Default: 0 with an explicit
- *   `lease`, which is then the time limit, and otherwise the server's `--max-hold`.
- */
-
-/**
  * The options of `hold` that differ from those of an acquire. Durations are in seconds; fractions are rounded up.
  *
  * @typedef {object} HoldDurations
@@ -45,7 +37,7 @@
  * @property {number | undefined} [lease] The lease TTL, 1 to 250. It bounds both the outage that the holder survives and
  *   how long a crashed holder keeps the lock. Default: 30.
  * @property {number | undefined} [keep] The maximum time to auto-renew the lease. It never shortens the first lease, so a
- *   short limit also needs a short `lease`. Default: the server's `--max-hold`.
+ *   short limit also needs a short `lease`. With 0, the lease is the time limit. Default: the server's `--max-hold`.
  */
 
 /**
@@ -55,16 +47,9 @@
  */
 
 /**
- * Options for `withLock` and `tryWithLock`. An acquire that gets no response is always resolved.
- *
- * @typedef {Omit<HoldOptions, 'keep'> & Keeping & Pick<AcquireOptions, 'resolve'>} LockOptions
- */
-
-/**
  * @import { OptionTable } from './native.js'
  *
  * @typedef {ReturnType<typeof acquireParams>} AcquireParams
- * @typedef {'hold' | 'lock'} Preset The core's flag for `hold`, or for a second name of it. A caller cannot set it.
  */
 
 const { errorOf } = require('./errors.js');
@@ -74,11 +59,12 @@ const native = require('./native.js');
 
 const { acquireOptions: ACQUIRE, campaignOptions: CAMPAIGN } = native.constants();
 
-const LOCK_OPTIONS = optionNames(ACQUIRE).filter((name) => name !== 'hold' && name !== 'lock');
-const ACQUIRE_OPTIONS = LOCK_OPTIONS.filter((name) => name !== 'keep');
+// The core's flag for a `hold`, which a caller cannot set.
+const HOLD_FLAG = 'hold';
 
-const KNOWN_OPTIONS = { hold: LOCK_OPTIONS.filter((name) => name !== 'resolve'), lock: LOCK_OPTIONS };
-const DEFAULTS = { hold: encode(ACQUIRE, {}, 'hold'), lock: encode(ACQUIRE, {}, 'lock') };
+const ACQUIRE_OPTIONS = optionNames(ACQUIRE).filter((name) => name !== HOLD_FLAG && name !== 'keep');
+const HOLD_OPTIONS = optionNames(ACQUIRE).filter((name) => name !== HOLD_FLAG && name !== 'resolve');
+const HOLD_DEFAULTS = encode(ACQUIRE, {}, true);
 
 /** @type {(table: OptionTable) => string[]} The options of the core, and those that JavaScript implements. */
 function optionNames(table) {
@@ -90,11 +76,10 @@ function optionNames(table) {
  *
  * @param {OptionTable} table
  * @param {Record<string, unknown>} options
- * @param {Preset} [preset]
  */
-function encode(table, options, preset) {
+function encode(table, options, isHold = false) {
   const values = table.map(([name, type]) => {
-    const value = name === preset || options[name];
+    const value = name === HOLD_FLAG ? isHold : options[name];
     return value === undefined ? NaN : Number(input[type](name, value));
   });
   return { values, signal: input.signal(options.signal) };
@@ -117,9 +102,9 @@ function acquireParams(keys, wait, lease) {
   return { keys, ...encode(ACQUIRE, options) };
 }
 
-/** @type {(preset: Preset, keys: string | readonly string[], options: unknown) => AcquireParams} Validates a `hold`. */
-function holdParams(preset, keys, options) {
-  const { values, signal } = options === undefined ? DEFAULTS[preset] : encode(ACQUIRE, input.options('options', options, KNOWN_OPTIONS[preset]), preset);
+/** @type {(keys: string | readonly string[], options: unknown) => AcquireParams} Validates a `hold`. */
+function holdParams(keys, options) {
+  const { values, signal } = options === undefined ? HOLD_DEFAULTS : encode(ACQUIRE, input.options('options', options, HOLD_OPTIONS), true);
   return { keys, values, signal };
 }
 
@@ -167,8 +152,8 @@ function checkCallback(fn) {
 function checkBlock(options, fn) {
   const key = 'valid';
   checkCallback(fn);
-  const failure = native.checkAcquire(key, holdParams('hold', key, options).values);
+  const failure = native.checkAcquire(key, holdParams(key, options).values);
   if (failure) throw errorOf(failure);
 }
 
-module.exports = { LOCK_OPTIONS, acquireParams, campaignParams, checkBlock, checkCallback, holdParams, isUnscoped, splitCallback };
+module.exports = { HOLD_OPTIONS, acquireParams, campaignParams, checkBlock, checkCallback, holdParams, isUnscoped, splitCallback };

@@ -38,7 +38,7 @@ test('the constructor of an acquire behaves like Promise', async (t) => {
 
 test('a TypeError lists every valid choice', async (t) => {
   const broker = await start(t);
-  await assert.rejects(broker.withLock('k', { kep: 1 }, () => {}), /unknown option kep; valid options are .*\bkeep\b/);
+  await assert.rejects(broker.hold('k', { kep: 1 }, () => {}), /unknown option kep; valid options are .*\bkeep\b/);
   assert.throws(() => new TicketBroker({ addrs: 'a:1', tls: 'false' }), /tls must be a boolean or an object, not string/);
 });
 
@@ -136,7 +136,7 @@ test('a lock prevents lost updates to a counter', async (t) => {
   await Promise.all(Array.from({ length: 100 }, visit));
   assert.ok(counter < 100);
   counter = 0;
-  await Promise.all(Array.from({ length: 100 }, () => broker.withLock('k', visit)));
+  await Promise.all(Array.from({ length: 100 }, () => broker.hold('k', visit)));
   assert.equal(counter, 100);
 });
 
@@ -267,12 +267,12 @@ test('a grant that races with a cancel is released', async (t) => {
   t.diagnostic(`${granted} of 300 were granted before their cancel`);
 });
 
-test('withLock releases the lock however the callback exits', async (t) => {
+test('hold releases the lock however the callback exits', async (t) => {
   const broker = await start(t);
   const isFree = async () => (await broker.tryAcquire('k')).release();
-  assert.equal(await broker.withLock('k', (ticket) => ticket.key), 'k');
+  assert.equal(await broker.hold('k', (ticket) => ticket.key), 'k');
   await isFree();
-  assert.equal(await broker.withLock('k', { wait: 1, lease: 5 }, async () => 7), 7);
+  assert.equal(await broker.hold('k', { wait: 1, lease: 5 }, async () => 7), 7);
   await isFree();
 
   const thrown = new Error('inside');
@@ -285,15 +285,13 @@ test('withLock releases the lock however the callback exits', async (t) => {
       throw thrown;
     },
   ]) {
-    assert.equal(await failure(broker.withLock('k', section)), thrown);
+    assert.equal(await failure(broker.hold('k', section)), thrown);
     await isFree();
   }
 
   // The callback may release the lock itself.
-  await broker.withLock('k', (ticket) => ticket.release());
+  await broker.hold('k', (ticket) => ticket.release());
   await isFree();
-
-  assert.ok((await failure(broker.withLock('k'))) instanceof TypeError);
 });
 
 test('a ticket can be disposed of, and is released at most once', async (t) => {
@@ -376,12 +374,12 @@ test('holdAtLeast delays the release of every acquire form', async (t) => {
     a: async () => (await broker.acquire('a', options)).release(),
     b: async () => (await broker.tryAcquire('b', options)).release(),
     c: async () => (await broker.acquireAll(['c'], options)).release(),
-    d: () => broker.withLock('d', options, () => {}),
+    d: () => broker.hold('d', options, () => {}),
   };
   const started = performance.now();
   const check = async ([key, run]) => {
     await run();
-    await broker.withLock(key, () => assert.ok(performance.now() - started >= 2000, key));
+    await broker.hold(key, () => assert.ok(performance.now() - started >= 2000, key));
   };
   await Promise.all(Object.entries(forms).map(check));
 });
@@ -391,7 +389,7 @@ test('keyFor maps strings and bytes to valid keys', async (t) => {
   assert.equal(ticketing.keyFor('seat:12'), 'seat:12');
   for (const name of ['', 'Main Hall', 'é'.repeat(200)]) {
     assert.equal(ticketing.keyFor(new TextEncoder().encode(name)), ticketing.keyFor(name));
-    await broker.withLock(ticketing.keyFor(name), () => {});
+    await broker.hold(ticketing.keyFor(name), () => {});
   }
   assert.throws(() => ticketing.keyFor(7), TypeError);
 });
@@ -445,7 +443,7 @@ test('error stacks include the awaiting functions', async (t) => {
   const unreachable = connect(t, '127.0.0.1:1');
   const calls = [
     () => broker.tryAcquire('k'),
-    () => broker.withLock('k', { wait: 0 }, () => {}),
+    () => broker.hold('k', { wait: 0 }, () => {}),
     () => broker.acquire('k', { lease: 251 }),
     () => broker.release('k', 7n),
     () => ended.renew(60),
@@ -488,7 +486,7 @@ test('invalid arguments are rejected before anything is sent', async (t) => {
     for (const error of await failures(calls)) assert.ok(error instanceof TicketInvalidInput, `${what}: ${error}`);
   };
   for (const key of ['', 'k'.repeat(129), 'two words', 'a\nb', '\ud800', 'x\udc00', 'é'.repeat(65)]) {
-    const calls = [broker.acquire(key), broker.tryAcquire(key), broker.release(key, 7n), broker.withLock(key, () => {})];
+    const calls = [broker.acquire(key), broker.tryAcquire(key), broker.release(key, 7n), broker.hold(key, () => {})];
     await expectInvalid(JSON.stringify(key), ...calls);
   }
   for (const lease of [0, -0, 250.1, 251, -1, NaN, Infinity, -Infinity, 1e300, Number.MAX_VALUE, 256 + 10]) {
@@ -541,7 +539,7 @@ test('an argument of the wrong type is a TypeError', async (t) => {
     broker.tryAcquire('k', null),
     broker.tryAcquire('k', { wait: 5 }),
     broker.waitReady('5'),
-    broker.withLock('k', 5, 5),
+    broker.hold('k', 5, 5),
   ];
   for (const error of await failures(calls)) assert.ok(error instanceof TypeError, String(error));
   for (const options of [undefined, null, 'a:1', {}, { addrs: 7 }, { addrs: [7] }, { addrs: 'a:1', secret: 7 }, { addrs: 'a:1', token: 'x' }, { addrs: 'a:1', tls: 'yes' }, { addrs: 'a:1', tls: { ca: 'x' } }, { addrs: 'a:1', tokn: 'x' }, { addrs: 'a:1', maxPending: '1' }, { addrs: 'a:1', onlyConfigured: 1 }, { addrs: 'a:1', clientName: 7 }]) {
@@ -582,7 +580,7 @@ test('optional arguments accept undefined', async (t) => {
   const options = { wait: undefined, lease: undefined, minRemaining: undefined, holdAtLeast: undefined, signal: undefined };
   for (const broker of [TicketBroker.connect([addr], undefined), TicketBroker.connect(addr, settings), new TicketBroker({ addrs: addr, ...settings })]) {
     await broker.waitReady(undefined);
-    await broker.withLock('k', undefined, () => {});
+    await broker.hold('k', undefined, () => {});
     for (const args of [[undefined], [undefined, undefined], [options], [options, undefined]]) await (await broker.acquire('k', ...args)).release();
     for (const lease of [undefined, { lease: undefined }]) await (await broker.tryAcquire('k', lease)).release();
     await broker.close();
@@ -595,7 +593,7 @@ test('the admin API shows the client name', async (t) => {
   const server = await startServer(t, '--admin', '127.0.0.1:0');
   const [, admin] = await server.line(/listening.*admin=(\S+)/);
   const broker = connect(t, server.addr, { clientName: 'payroll 2' });
-  await broker.withLock('k', async () => {
+  await broker.hold('k', async () => {
     const { client_name } = await (await fetch(`http://${admin}/locks/k`)).json();
     assert.equal(client_name, 'payroll 2');
   });
@@ -617,7 +615,7 @@ test('a secret that was read from a file may end with a line break', async (t) =
   for (const end of ['\n', '\r\n', '\r']) {
     const secret = `the secret of this test${end}`;
     const server = await startServer(t, '--client-secret-file', await secretFile(t, secret));
-    for (const form of [secret, Buffer.from(secret)]) await connect(t, server.addr, { secret: form }).withLock('k', () => {});
+    for (const form of [secret, Buffer.from(secret)]) await connect(t, server.addr, { secret: form }).hold('k', () => {});
   }
 });
 

@@ -236,8 +236,7 @@ async function startBlock(broker, call, { resolve, ...options }, section) {
     const ticket = await broker.hold(keys, holdOptions);
     return section(ticket).then(() => ticket.release());
   }
-  const [waits, tries] = call.lock ? ['withLock', 'tryWithLock'] : ['hold', 'tryHold'];
-  const result = await broker[call.try ? tries : waits](keys, holdOptions, section);
+  const result = await broker[call.try ? 'tryHold' : 'hold'](keys, holdOptions, section);
   if (result?.skipped) throw SKIPPED;
 }
 

@@ -26,9 +26,9 @@ test('every kind of acquire is published in the context of its caller, also to a
   const broker = await start(t);
   const [acquires, releases] = [record(t, 'acquire'), record(t, 'release')];
   const calls = {
-    exclusive: () => broker.withLock('k', () => {}),
-    shared: () => broker.withLock('k', { limit: 2 }, () => {}),
-    multi: () => broker.withLock(['k', 'l'], () => {}),
+    exclusive: () => broker.hold('k', () => {}),
+    shared: () => broker.hold('k', { limit: 2 }, () => {}),
+    multi: () => broker.hold(['k', 'l'], () => {}),
     election: () => broker.campaign('k', 'me', () => {}),
   };
   const modes = [...Object.keys(calls), ...Object.keys(calls)].sort();
@@ -43,7 +43,7 @@ test('failed acquires and losses are published with their cause', async (t) => {
   const [acquires, losses] = [record(t, 'acquire'), record(t, 'loss')];
   const broker = await start(t);
   const ticket = await caller.run('holder', () => broker.acquire('k'));
-  await caller.run('try', () => broker.tryWithLock('k', assert.fail));
+  await caller.run('try', () => broker.tryHold('k', assert.fail));
   const waiting = caller.run('waiter', () => broker.acquire('k'));
   await until('a waiter', async () => (await broker.status('k')).waiters === 1);
   waiting.cancel();
@@ -89,9 +89,9 @@ test('a subscriber that blocks affects neither the lock nor other subscribers', 
   const broker = await start(t);
   listen(t, 'acquire', ({ outcome }) => outcome === 'acquired' && busy(5.5));
   const acquires = record(t, 'acquire');
-  await broker.withLock('k', { lease: 5, keep: 120 }, async (_, signal) => {
+  await broker.hold('k', { lease: 5, keep: 120 }, async (_, signal) => {
     await until('the last subscriber', () => acquires.length === 1);
-    await broker.tryWithLock('k', assert.fail);
+    await broker.tryHold('k', assert.fail);
     signal.throwIfAborted();
   });
   await broker.close();

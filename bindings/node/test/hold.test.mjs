@@ -6,7 +6,7 @@ import { once } from 'node:events';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 
-import { TicketInvalidInput, TicketNotHeld, TicketTimeout, fromEnv } from '../index.mjs';
+import { TicketClosed, TicketInvalidInput, TicketNotHeld, TicketTimeout, fromEnv } from '../index.mjs';
 import { binary, connect, failure, start, startServer, until } from './support.mjs';
 
 /** The ways in which a callback ends because of its signal. */
@@ -45,15 +45,15 @@ test('fromEnv reads process.env, and accepts the options that have no variable',
 
 test('hold rejects invalid arguments, and no other call accepts its preset', async (t) => {
   const broker = await start(t);
-  const options = [{ resolve: false }, { throwOnReleaseError: false }, { hold: false }, { lock: true }, { keep: '5' }, 5, null];
+  const options = [{ resolve: false }, { throwOnReleaseError: false }, { hold: false }, { keep: '5' }, 5, null];
   for (const args of [[undefined], [{}, undefined], [null], [5], [Promise.resolve()], [function* () {}], [assert.fail, {}], ...options.map((one) => [one, assert.fail])]) {
     for (const call of ['hold', 'tryHold']) await assert.rejects(broker[call]('k', ...args), TypeError);
   }
   for (const one of options) await assert.rejects(broker.hold('k', one), TypeError);
   await assert.rejects(broker.hold('a b'), { code: 'invalid_input' });
-  for (const name of ['hold', 'lock', 'throwOnReleaseError']) {
+  for (const name of ['hold', 'throwOnReleaseError']) {
     const option = { [name]: true };
-    const calls = [broker.acquire('k', option), broker.withLock('k', option, assert.fail), broker.campaign('k', 'a', option, assert.fail), broker.adopt('{}', option)];
+    const calls = [broker.acquire('k', option), broker.campaign('k', 'a', option, assert.fail), broker.adopt('{}', option)];
     await Promise.all(calls.map((call) => assert.rejects(call, { name: 'TypeError', message: new RegExp(`unknown option ${name}`) })));
   }
   await assert.rejects(broker.hold('k', (ticket) => ticket.detach()), TicketInvalidInput);
@@ -63,7 +63,7 @@ test('hold rejects invalid arguments, and no other call accepts its preset', asy
 test('the error for an invalid callback describes the callback, and not the options', async (t) => {
   const broker = await start(t);
   const cases = [[[{}, undefined], 'undefined'], [[undefined], 'undefined'], [[{}, null], 'null'], [[5], 'number'], [[Promise.resolve()], 'object']];
-  for (const [call, ...value] of [['hold'], ['tryHold'], ['withLock'], ['tryWithLock'], ['campaign', 'a'], ['elector', 'a']]) {
+  for (const [call, ...value] of [['hold'], ['tryHold'], ['campaign', 'a'], ['elector', 'a']]) {
     for (const [args, found] of cases) {
       await assert.rejects(async () => broker[call]('k', ...value, ...args), { message: `fn must be a function, not ${found}` });
     }
@@ -75,9 +75,11 @@ test('tryHold skips only if its own lock is held', async (t) => {
   const broker = await start(t);
   assert.deepEqual(await broker.tryHold(['free'], ({ tokens }) => tokens.size), { skipped: false, value: 1 });
   await broker.hold('held', async () => {
-    assert.deepEqual(await broker.tryHold('held', assert.fail), { skipped: true });
+    for (const keys of ['held', ['another', 'held']]) assert.deepEqual(await broker.tryHold(keys, assert.fail), { skipped: true });
     await assert.rejects(broker.tryHold('free', () => broker.hold('held', { wait: 0 }, assert.fail)), TicketTimeout);
   });
+  await broker.close();
+  await assert.rejects(broker.tryHold('free', assert.fail), TicketClosed);
 });
 
 test('hold reports a loss however its callback ends, unless the callback throws its own error', async (t) => {

@@ -17,8 +17,8 @@ test('garbage collection never ends a block that awaits forever', async (t) => {
   const source = `
     const { setTimeout: sleep } = await import('node:timers/promises');
     const blocks = {
-      withLock: (client, key, fn) => client.withLock(key, { keep: 3600 }, fn),
-      multiple: (client, key, fn) => client.withLock([key], fn),
+      hold: (client, key, fn) => client.hold(key, { keep: 3600 }, fn),
+      multiple: (client, key, fn) => client.hold([key], fn),
       campaign: (client, key, fn) => client.campaign(key, 'a', fn),
       using: async (client, key, fn) => { using ticket = await client.acquire(key); await fn(ticket); },
       awaitUsing: async (client, key, fn) => { await using ticket = await client.acquire(key); await fn(ticket); },
@@ -38,7 +38,7 @@ test('garbage collection never ends a block that awaits forever', async (t) => {
 
 test('an inner `using` does not release the lock of a callback', async (t) => {
   const source = `
-    const blocks = [(fn) => broker.withLock('k', fn), (fn) => broker.withLock(['k'], fn), (fn) => broker.campaign('k', 'a', fn)];
+    const blocks = [(fn) => broker.hold('k', fn), (fn) => broker.hold(['k'], fn), (fn) => broker.campaign('k', 'a', fn)];
     for (const block of blocks) {
       await block(async (ticket) => {
         { using held = ticket; }
@@ -56,7 +56,7 @@ test('testing for a dispose method does not prevent the release', async (t) => {
   for (const symbol of [Symbol.dispose, Symbol.asyncDispose]) {
     const disposed = await broker.acquire('disposed');
     if (disposed[symbol]) await disposed[symbol]();
-    const scoped = await broker.withLock('scoped', (ticket) => ticket[symbol] && ticket);
+    const scoped = await broker.hold('scoped', (ticket) => ticket[symbol] && ticket);
     assert.deepEqual([disposed.remaining(), scoped.remaining()], [0, 0]);
   }
 });
@@ -65,7 +65,7 @@ test('a loss that a block ignores is logged, fails the block, and stays visible'
   const [broker, emitted] = [await start(t), warnings(t)];
   let ticket;
   const ignore = (held, signal) => until('the loss', () => signal.aborted && (ticket = held));
-  await assert.rejects(broker.withLock('ignored', { lease: 2 }, ignore), { code: 'not_held', reason: 'time_limit' });
+  await assert.rejects(broker.hold('ignored', { lease: 2, keep: 0 }, ignore), { code: 'not_held', reason: 'time_limit' });
   await until('the warning', () => emitted.some(({ message }) => /lost/.test(message) && /ignored/.test(message)));
   assert.equal(ticket.lossSignal.reason.reason, 'time_limit');
 });
@@ -178,7 +178,7 @@ test('a secret file that is missing at a reconnect is a warning', async (t) => {
   await server.stop();
   new Process(t, binary('ticketing-server'), ['--in-memory', '--listen', server.addr], { env: { TICKETING_CLIENT_SECRET: secret } });
   await until('the warning', () => emitted.some(({ code, message }) => code === 'TICKETING_CLIENT' && message.includes(secretFile)));
-  await broker.withLock('k', () => {});
+  await broker.hold('k', () => {});
 });
 
 test('errors spell options as JavaScript does', async (t) => {

@@ -73,7 +73,7 @@ test('exceptions in callbacks reach the usual handlers', async (t) => {
     });
     broker.acquire('a').then((ticket) => { throw new Error('in then'); });
     broker.acquire('b').then((ticket) => process.nextTick(() => { throw new Error('in a tick'); }));
-    await broker.withLock('c', () => { throw new Error('in a section'); }).catch((error) => console.log('caught', error.message));
+    await broker.hold('c', () => { throw new Error('in a section'); }).catch((error) => console.log('caught', error.message));
     await thrown;
     // The client still works.
     await (await broker.acquire('c')).release();
@@ -262,7 +262,7 @@ test('a closed client leaves nothing open, even before it is collected', { skip:
       destroy: (id) => handles.delete(id),
     }).enable();
     const open = () => ['fd', 'task'].map((what) => readdirSync('/proc/self/' + what).length);
-    await broker.withLock('k', () => {});
+    await broker.hold('k', () => {});
     const before = open();
     // Includes clients that hold a lock, and calls that are made during close.
     const kept = [];

@@ -74,14 +74,14 @@ test('release and renew report every lock that was not held', async (t) => {
   assert.ok(await isFree(broker, 'a'));
 });
 
-test('withLock accepts multiple keys and settles with the outcome of its callback', async (t) => {
+test('hold accepts multiple keys and settles with the outcome of its callback', async (t) => {
   const broker = await start(t);
   const emitted = warnings(t);
   const keys = ['a', 'b'];
-  assert.deepEqual(await broker.withLock(new Set(keys), (both) => [...both.tokens.keys()]), keys);
+  assert.deepEqual(await broker.hold(new Set(keys), (both) => [...both.tokens.keys()]), keys);
   const thrown = new Error('inside');
-  assert.equal(await failure(broker.withLock(keys, { wait: 5 }, () => Promise.reject(thrown))), thrown);
-  const seen = await broker.withLock(keys, { lease: 2, keep: HOUR }, async (both, signal) => {
+  assert.equal(await failure(broker.hold(keys, { wait: 5 }, () => Promise.reject(thrown))), thrown);
+  const seen = await broker.hold(keys, { lease: 2, keep: HOUR }, async (both, signal) => {
     await sleep(3500);
     return [both.remaining() > 0, signal.aborted];
   });
@@ -89,7 +89,7 @@ test('withLock accepts multiple keys and settles with the outcome of its callbac
   assert.ok(await areFree(broker, keys));
   assert.deepEqual(emitted, []);
 
-  await assert.rejects(broker.withLock(keys, { lease: 2 }, () => sleep(2500, 'sold')), { code: 'not_held', reason: 'time_limit' });
+  await assert.rejects(broker.hold(keys, { lease: 2, keep: 0 }, () => sleep(2500, 'sold')), { code: 'not_held', reason: 'time_limit' });
   // The loss is logged once for both keys.
   await until('the warning', () => emitted.length > 0);
   assert.deepEqual(emitted.map(({ message }) => /^lock was lost .* key="a" .* other_keys="b"$/.test(message)), [true]);
@@ -106,7 +106,7 @@ test('invalid arguments are rejected before anything is sent', async (t) => {
     [['a', '\ud800'], /surrogate/],
   ];
   for (const [keys, message] of wrong) {
-    for (const error of await failures([broker.acquireAll(keys), broker.withLock(keys, () => {})])) {
+    for (const error of await failures([broker.acquireAll(keys), broker.hold(keys, () => {})])) {
       assert.ok(error instanceof TicketInvalidInput, String(error));
       assert.match(error.message, message);
     }
@@ -121,7 +121,7 @@ test('invalid arguments are rejected before anything is sent', async (t) => {
 test('grants that age while the event loop is blocked are released if too little lease remains', async (t) => {
   const broker = await start(t);
   const keys = ['a', 'b'];
-  for (const acquire of [() => broker.acquireAll(keys, { lease: 60, minRemaining: 59 }), () => broker.withLock(keys, { lease: 1 }, () => 'the callback ran')]) {
+  for (const acquire of [() => broker.acquireAll(keys, { lease: 60, minRemaining: 59 }), () => broker.hold(keys, { lease: 1 }, () => 'the callback ran')]) {
     const late = failure(acquire());
     busy(3);
     const error = await late;

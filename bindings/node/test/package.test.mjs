@@ -33,7 +33,7 @@ const CJS = `
   const { TicketBroker } = require('ticketing');
   (async () => {
     const broker = TicketBroker.connect(process.argv[2]);
-    console.log(await broker.withLock('k', { wait: 5 }, (ticket) => typeof ticket.token));
+    console.log(await broker.hold('k', { wait: 5 }, (ticket) => typeof ticket.token));
     await broker.close();
   })();
 `;

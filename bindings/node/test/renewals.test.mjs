@@ -14,15 +14,15 @@ const index = require.resolve('../index.js');
 
 const HOUR = 3600;
 
-test('withLock does not run the callback if the server cannot renew', async (t) => {
+test('hold does not run the callback if the server cannot renew', async (t) => {
   const broker = connect(t, (await startServer(t, '--max-hold', '0')).addr);
   for (const keys of ['k', ['k', 'l']]) {
-    const error = await failure(broker.withLock(keys, { keep: HOUR }, () => assert.fail('the callback ran')));
+    const error = await failure(broker.hold(keys, { keep: HOUR }, () => assert.fail('the callback ran')));
     assert.ok(error instanceof TicketUnsupported, String(error));
     assert.match(error.message, /does not support lease renewal/);
     await (await broker.tryAcquire('k')).release();
     // This needs no renewal.
-    assert.equal(await broker.withLock(keys, { lease: 10, keep: 10 }, (_, signal) => signal.aborted), false);
+    assert.equal(await broker.hold(keys, { lease: 10, keep: 10 }, (_, signal) => signal.aborted), false);
   }
 });
 
@@ -87,8 +87,8 @@ test('without a server, thousands of holders are notified, and none early', asyn
 test('a keep time beyond the maximum hold time emits a warning', async (t) => {
   const broker = connect(t, (await startServer(t, '--max-hold', '600')).addr);
   const emitted = warnings(t);
-  await broker.withLock('within', { keep: 600 }, () => {});
-  await broker.withLock('beyond', { keep: HOUR }, () => {});
+  await broker.hold('within', { keep: 600 }, () => {});
+  await broker.hold('beyond', { keep: HOUR }, () => {});
   await until('a warning', () => emitted.length > 0);
   assert.deepEqual(emitted.map(({ name, code }) => [name, code]), [['TicketWarning', 'TICKETING_KEEP_EXCEEDS_MAX_HOLD']]);
   assert.match(emitted[0].message, /^lock "beyond": .*--max-hold of 600 s/);
@@ -152,19 +152,19 @@ test('a closed client rejects keep and renew', async (t) => {
   for (const key of ['a', 'b', 'c']) await (await next.tryAcquire(key)).release();
 });
 
-test('withLock auto-renews with the keep option', async (t) => {
+test('hold auto-renews with the keep option', async (t) => {
   const broker = await start(t);
-  const seen = await broker.withLock('k', { lease: 2, keep: HOUR }, async (ticket, signal) => {
+  const seen = await broker.hold('k', { lease: 2, keep: HOUR }, async (ticket, signal) => {
     await sleep(4000);
     return [ticket.remaining() > 0, signal instanceof AbortSignal, signal.aborted];
   });
   assert.deepEqual(seen, [true, true, false]);
   // The callback's signal aborts after the time limit.
   const stop = (ticket, signal) => sleep(60_000, undefined, { signal });
-  await assert.rejects(broker.withLock('k', { lease: 2, keep: 3 }, stop), { code: 'not_held', reason: 'time_limit' });
+  await assert.rejects(broker.hold('k', { lease: 2, keep: 3 }, stop), { code: 'not_held', reason: 'time_limit' });
 
   const never = () => assert.fail('the callback ran');
-  const rejected = [-1, NaN, '60', null].map((keep) => broker.withLock('k', { keep }, never));
+  const rejected = [-1, NaN, '60', null].map((keep) => broker.hold('k', { keep }, never));
   const codes = (await failures(rejected)).map(({ code }) => code);
   assert.deepEqual(codes, ['invalid_input', 'invalid_input', 'ERR_INVALID_ARG_TYPE', 'ERR_INVALID_ARG_TYPE']);
   // Only a hold accepts `keep`.

@@ -20,7 +20,7 @@ test('a grant that ages while the event loop is blocked is released if too littl
   const options = { lease: 60, minRemaining: 59 };
   const variants = {
     acquire: () => broker.acquire('k', options),
-    withLock: () => broker.withLock('k', options, () => 'the callback ran'),
+    hold: () => broker.hold('k', options, () => 'the callback ran'),
     'expired lease': () => broker.acquire('k', { lease: 1 }),
   };
   for (const [name, acquire] of Object.entries(variants)) {
@@ -46,7 +46,7 @@ test('blocking on one ticket does not deliver the next one with too little lease
   const options = { lease: 60, minRemaining: 58 };
   const work = () => busy(2.5);
   const acquires = ['a', 'b'].map((key) => broker.acquire(key, options).then(work));
-  const sections = ['c', 'd'].map((key) => broker.withLock(key, options, work));
+  const sections = ['c', 'd'].map((key) => broker.hold(key, options, work));
   // Block briefly, so that all grants arrive in one batch.
   setImmediate(busy, 0.3);
   const outcomes = await Promise.allSettled([...acquires, ...sections]);
@@ -67,10 +67,10 @@ test('a caller that awaits an acquire resumes before the next grant is checked',
   assert.deepEqual(outcomes.map(({ reason }) => reason?.code).sort(), ['insufficient_lease', undefined]);
 });
 
-test('disposing the ticket inside withLock leaves the lock to the callback', async (t) => {
+test('disposing the ticket inside hold leaves the lock to the callback', async (t) => {
   const broker = await start(t);
   for (const dispose of [Symbol.dispose, Symbol.asyncDispose]) {
-    await broker.withLock('k', async (ticket) => {
+    await broker.hold('k', async (ticket) => {
       await ticket[dispose]();
       await assert.rejects(broker.tryAcquire('k'), TicketTimeout);
     });
@@ -83,7 +83,7 @@ test('every block rejects a generator, whose body would run after the release', 
   const expected = { name: 'TypeError', message: /generator/ };
   for (const generator of [function* () {}, async function* () {}]) {
     assert.throws(() => broker.elector('k', 'a', generator), expected);
-    for (const [call, ...value] of [['hold'], ['tryHold'], ['withLock'], ['tryWithLock'], ['campaign', 'a']]) {
+    for (const [call, ...value] of [['hold'], ['tryHold'], ['campaign', 'a']]) {
       for (const fn of [generator, generator.bind(null), () => generator(), async () => generator()]) {
         await assert.rejects(broker[call]('k', ...value, fn), expected);
       }
@@ -92,14 +92,14 @@ test('every block rejects a generator, whose body would run after the release', 
   assert.equal((await broker.status('k')).holders, 0);
 });
 
-test('under a second name, a lease without keep is a time limit, and an error of the callback takes precedence', async (t) => {
+test('with a keep of 0, the lease is a time limit, and an error of the callback takes precedence', async (t) => {
   const broker = await start(t);
   const thrown = new Error('inside');
   const late = () => sleep(3500, 'sold');
+  const limited = { lease: 3, keep: 0 };
   await Promise.all([
-    ...['withLock', 'tryWithLock'].map((call) => assert.rejects(broker[call](call, { lease: 3 }, late), { code: 'not_held', reason: 'time_limit' })),
-    assert.rejects(broker.withLock('fails', { lease: 3 }, () => late().then(() => Promise.reject(thrown))), thrown),
-    broker.withLock('extended', { lease: 3, resolve: true }, (ticket) => ticket.keep(60) && late()),
+    ...['hold', 'tryHold'].map((call) => assert.rejects(broker[call](call, limited, late), { code: 'not_held', reason: 'time_limit' })),
+    assert.rejects(broker.hold('fails', limited, () => late().then(() => Promise.reject(thrown))), thrown),
     broker.hold('renewed', { lease: 3 }, late),
   ]);
 });
@@ -141,8 +141,8 @@ function compileWithTsc(source) {
 }
 
 const BLOCKS = {
-  withLock: (broker, keys, section) => broker.withLock(keys, (_, signal) => section(signal)),
-  'withLock with keep': (broker, keys, section) => broker.withLock(keys, { keep: 3600 }, (_, signal) => section(signal)),
+  hold: (broker, keys, section) => broker.hold(keys, (_, signal) => section(signal)),
+  'hold with keep': (broker, keys, section) => broker.hold(keys, { keep: 3600 }, (_, signal) => section(signal)),
   'await using': awaitUsing,
   'await using with esbuild': lowered((await transform(String(awaitUsing), { target: 'es2022' })).code),
   'await using with tsc': lowered(compileWithTsc(String(awaitUsing))),
@@ -163,7 +163,7 @@ for (const [name, block] of Object.entries(BLOCKS)) {
       assert.ok(signal.reason instanceof TicketClosed);
       assert.equal(signal.reason.reason, 'closed');
       // This shows that the shutdown has reached the tickets.
-      await other.withLock(outside.key, () => {});
+      await other.hold(outside.key, () => {});
       assert.ok((await failure(other.tryAcquire('k'))) instanceof TicketTimeout);
       return 'finished';
     });
@@ -206,7 +206,7 @@ test('a grant that is still undelivered at close does not start a block', async 
 
 test('the signal aborts before a fixed lease expires, and the exit needs no server', async (t) => {
   const broker = await start(t);
-  const block = broker.withLock('k', { lease: 10 }, async (ticket, signal) => {
+  const block = broker.hold('k', { lease: 10, keep: 0 }, async (ticket, signal) => {
     assert.equal(ticket.signal, signal);
     await broker.server.stop();
     await until('the signal', () => signal.aborted);
@@ -226,7 +226,7 @@ test('a failed block and every term signal their remaining work before the relea
       elector.start();
     });
   const campaign = (fn) => broker.campaign('k', 'a', fn);
-  const blocks = [(fn) => broker.withLock('k', fn), (fn) => broker.withLock(['k'], { keep: 60 }, fn), campaign, elect];
+  const blocks = [(fn) => broker.hold('k', fn), (fn) => broker.hold(['k'], { keep: 60 }, fn), campaign, elect];
   const terms = [campaign, elect].flatMap((block) => [[block, () => {}], [block, (ticket) => ticket.release()]]);
   const submitted = ['release', 'end'].map((name) => t.mock.method(Bridge.prototype, name).mock);
   for (const [block, end] of [...blocks.map((block) => [block, () => Promise.reject(thrown)]), ...terms]) {
@@ -259,7 +259,7 @@ test('a result that does its work after the release causes one warning, and unst
   for (const result of results) {
     const broker = connect(t, addr);
     const signals = [];
-    for (const key of ['a', 'b']) assert.equal(await broker.withLock(key, (_, signal) => signals.push(signal) && result), result);
+    for (const key of ['a', 'b']) assert.equal(await broker.hold(key, (_, signal) => signals.push(signal) && result), result);
     aborted.push(signals[1].aborted);
   }
   assert.deepEqual(aborted, [true, false, false, false]);
@@ -269,7 +269,7 @@ test('a result that does its work after the release causes one warning, and unst
 
 test('the signal of a block never aborts after the block has returned', async (t) => {
   const broker = await start(t);
-  const signals = await Promise.all([0, 50].map((ms) => broker.withLock(`${ms}`, (_, signal) => sleep(ms, signal))));
+  const signals = await Promise.all([0, 50].map((ms) => broker.hold(`${ms}`, (_, signal) => sleep(ms, signal))));
   await broker.close();
   assert.deepEqual(signals.map(({ aborted }) => aborted), [false, false]);
 });
@@ -280,16 +280,4 @@ test('the dispose methods can be read from the prototype and replaced', async (t
   ticket[Symbol.asyncDispose] = () => original.call(ticket);
   await ticket[Symbol.asyncDispose]();
   assert.equal(ticket.remaining(), 0);
-});
-
-test('tryWithLock skips only if its own lock is held', async (t) => {
-  const broker = await start(t);
-  assert.deepEqual(await broker.tryWithLock('free', ({ key }) => key), { skipped: false, value: 'free' });
-  await broker.withLock('held', async () => {
-    for (const keys of ['held', ['another', 'held']]) assert.deepEqual(await broker.tryWithLock(keys, { keep: 5 }, assert.fail), { skipped: true });
-    await assert.rejects(broker.tryWithLock('free', () => broker.tryAcquire('held')), TicketTimeout);
-  });
-  for (const args of [[], [5, assert.fail], [{ leese: 5 }, assert.fail]]) await assert.rejects(broker.tryWithLock('free', ...args), TypeError);
-  await broker.close();
-  await assert.rejects(broker.tryWithLock('free', assert.fail), TicketClosed);
 });

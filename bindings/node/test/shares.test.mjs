@@ -14,7 +14,7 @@ test('every single-key form accepts shared and limit', async (t) => {
   const first = await broker.acquire('k', { shared: true });
   const generation = first.token;
   assert.deepEqual(shareOf(first), { generation, slot: 0, limit: 65_535 });
-  assert.deepEqual(shareOf(await broker.withLock('k', { limit: 3, keep: 60 }, shareOf)), { generation, slot: 1, limit: 3 });
+  assert.deepEqual(shareOf(await broker.hold('k', { limit: 3, keep: 60 }, shareOf)), { generation, slot: 1, limit: 3 });
   const second = await broker.tryAcquire('k', { limit: 2 });
   await assert.rejects(broker.tryAcquire('k', { shared: true }), TicketTimeout);
   assert.match(inspect(second), /slot: 1,\s+limit: 2/);
@@ -65,5 +65,5 @@ test('an invalid shared or limit option is rejected by name', async (t) => {
   const invalid = { code: 'invalid_input', message: /limit/ };
   for (const limit of [2.5, NaN, Infinity, 1e300, 2 ** 32 + 2]) await assert.rejects(broker.acquire('k', { limit }), invalid);
   await assert.rejects(broker.acquire('k', { shared: true, limit: 2 }), invalid);
-  for (const options of [{ shared: true }, { limit: 2 }]) await assert.rejects(broker.withLock(['a', 'b'], options, assert.fail), invalid);
+  for (const options of [{ shared: true }, { limit: 2 }]) await assert.rejects(broker.hold(['a', 'b'], options, assert.fail), invalid);
 });

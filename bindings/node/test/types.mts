@@ -41,12 +41,12 @@ export async function use(signal: AbortSignal): Promise<bigint> {
   await broker.release(grant.key, grant.token);
   await (await broker.acquire('k', 5, 10)).release();
   await (await broker.tryAcquire('k', { lease: 5 })).release();
-  const length: number = await broker.withLock('k', (held) => held.key.length);
-  const async: string = await broker.withLock('k', { wait: 1 }, async (held) => held.key);
+  const length: number = await broker.hold('k', (held) => held.key.length);
+  const async: string = await broker.hold('k', { wait: 1 }, async (held) => held.key);
   const visit = (held: Ticket): number => held.remaining();
-  const times: number = await broker.withLock('k', { wait: 1 }, visit);
-  const response: Response = await broker.withLock('k', { wait: 1, keep: 3600 }, (_held, signal) => fetch('http://a/', { signal }));
-  await broker.withLock('k', { keep: 3600 }, (held) => held.renew(60));
+  const times: number = await broker.hold('k', { wait: 1 }, visit);
+  const response: Response = await broker.hold('k', { wait: 1, keep: 3600 }, (_held, signal) => fetch('http://a/', { signal }));
+  await broker.hold('k', { keep: 3600 }, (held) => held.renew(60));
   const node: bigint | null | undefined = broker.connections()[0]?.node;
   console.log(text, length, async, times, response, node);
   await using held = await broker.acquire('k');
@@ -64,17 +64,17 @@ export async function useMultiple(keys: Set<string>): Promise<bigint | undefined
   await using both: Tickets = await acquire;
   await (await broker.acquireAll(keys, 5, 10)).release();
   const grants: Grant[] = both.detach();
-  const count: number = await broker.withLock(['a', 'b'], (held) => held.tokens.size);
-  const left: number = await broker.withLock(keys, { wait: 5 }, async (held) => held.remaining());
-  const response: Response = await broker.withLock(keys, { keep: 3600 }, (_held, signal) => fetch('http://a/', { signal }));
+  const count: number = await broker.hold(['a', 'b'], (held) => held.tokens.size);
+  const left: number = await broker.hold(keys, { wait: 5 }, async (held) => held.remaining());
+  const response: Response = await broker.hold(keys, { keep: 3600 }, (_held, signal) => fetch('http://a/', { signal }));
   console.log(grants, count, left, response);
   return both.tokens.get('a');
 }
 
 export async function useOptional(keep: number | undefined, holdAtLeast: number | undefined): Promise<boolean> {
-  await broker.withLock(keyFor('Main Hall'), (_held, signal) => signal.throwIfAborted());
-  await broker.withLock(['a'], { keep, holdAtLeast }, (_held, signal) => signal.throwIfAborted());
-  return broker.withLock('k', { keep, holdAtLeast }, (_held, signal) => signal.aborted);
+  await broker.hold(keyFor('Main Hall'), (_held, signal) => signal.throwIfAborted());
+  await broker.hold(['a'], { keep, holdAtLeast }, (_held, signal) => signal.throwIfAborted());
+  return broker.hold('k', { keep, holdAtLeast }, (_held, signal) => signal.aborted);
 }
 
 export async function adopt(grant: Grant, json: string): Promise<LossReason | undefined> {
@@ -89,7 +89,7 @@ export async function adopt(grant: Grant, json: string): Promise<LossReason | un
 export async function share(): Promise<[bigint, number, number]> {
   const acquire = broker.acquire('k', { limit: 4 });
   const { place }: Place = await acquire.setLimit(8);
-  await broker.withLock('k', { shared: true }, (held) => held.generation + 1n);
+  await broker.hold('k', { shared: true }, (held) => held.generation + 1n);
   const { generation, slot, limit }: Grant = (await acquire).detach();
   return [generation, slot + place, limit];
 }
@@ -144,7 +144,7 @@ export function invalidUsage(ticket: Ticket): void {
   // @ts-expect-error: only a hold accepts keep
   broker.acquire('k', { keep: 5 });
   // @ts-expect-error: the second parameter is the signal
-  broker.withLock('k', { wait: 5 }, (_held: Ticket, times: number) => times);
+  broker.hold('k', { wait: 5 }, (_held: Ticket, times: number) => times);
   // @ts-expect-error: a string is not a list of keys
   broker.acquireAll('ab');
   // @ts-expect-error: a grant has a token
@@ -160,7 +160,7 @@ export function invalidUsage(ticket: Ticket): void {
 }
 
 export async function attempt(broker: TicketBroker, message: import('ticketing').LockMessage): Promise<number> {
-  const result = await broker.tryWithLock(message.keys, { keep: 5 }, ({ tokens }) => tokens.size);
+  const result = await broker.tryHold(message.keys, { keep: 5 }, ({ tokens }) => tokens.size);
   // @ts-expect-error: a skipped block has no value
   result.value.toFixed();
   return result.skipped ? 0 : result.value;

@@ -40,7 +40,6 @@ test('the compiler names a misspelled option in every options type', async (t) =
     AcquireOptions: "broker.acquire('k', { misspelt: 1 })",
     'Omit<AcquireOptions, "wait">': "broker.tryAcquire('k', { misspelt: 1 })",
     HoldOptions: "broker.hold('k', { misspelt: 1 }, () => {})",
-    LockOptions: "broker.withLock('k', { misspelt: 1 }, () => {})",
     FenceOptions: "schema('sqlite', { misspelt: 1 })",
   };
   const imports = "import { TicketBroker } from 'ticketing';\nimport { schema } from 'ticketing/fencing';\ndeclare const broker: TicketBroker;";

@@ -175,41 +175,6 @@ export class TicketBroker {
     tryAcquire(key: string, lease?: number | undefined): Acquire;
     tryAcquire(key: string, options?: Omit<AcquireOptions, "wait"> | undefined): Acquire;
     /**
-     * A second name for `hold` with a callback.
-     */
-    withLock<T>(key: string, fn: (ticket: Ticket, signal: AbortSignal) => T | PromiseLike<T>): Promise<T>;
-    /**
-     * Runs `fn` under a lock that is acquired with `options`. A `lease` without `keep` is a time limit: it is not renewed,
-     * and the call rejects if `fn` outlasts it.
-     */
-    withLock<T>(key: string, options: LockOptions | undefined, fn: (ticket: Ticket, signal: AbortSignal) => T | PromiseLike<T>): Promise<T>;
-    /**
-     * Runs `fn` under multiple locks, which are acquired like `acquireAll`.
-     */
-    withLock<T>(keys: Keys, fn: (tickets: Tickets, signal: AbortSignal) => T | PromiseLike<T>): Promise<T>;
-    /**
-     * Runs `fn` under multiple locks that are acquired with `options`.
-     */
-    withLock<T>(keys: Keys, options: LockOptions | undefined, fn: (tickets: Tickets, signal: AbortSignal) => T | PromiseLike<T>): Promise<T>;
-    withLock<T>(key: string, options: LockOptions | undefined, fn: (ticket: Ticket, signal: AbortSignal) => T | PromiseLike<T>): Promise<T>;
-    /**
-     * A second name for `tryHold`.
-     */
-    tryWithLock<T>(key: string, fn: (ticket: Ticket, signal: AbortSignal) => T | PromiseLike<T>): Promise<Attempt<T>>;
-    /**
-     * Tries to acquire the lock with `options`, in which `wait` defaults to 0. A `lease` without `keep` is a time limit.
-     */
-    tryWithLock<T>(key: string, options: LockOptions | undefined, fn: (ticket: Ticket, signal: AbortSignal) => T | PromiseLike<T>): Promise<Attempt<T>>;
-    /**
-     * Skips `fn` if any of multiple locks is held.
-     */
-    tryWithLock<T>(keys: Keys, fn: (tickets: Tickets, signal: AbortSignal) => T | PromiseLike<T>): Promise<Attempt<T>>;
-    /**
-     * Tries to acquire multiple locks with `options`.
-     */
-    tryWithLock<T>(keys: Keys, options: LockOptions | undefined, fn: (tickets: Tickets, signal: AbortSignal) => T | PromiseLike<T>): Promise<Attempt<T>>;
-    tryWithLock<T>(key: string, options: LockOptions | undefined, fn: (ticket: Ticket, signal: AbortSignal) => T | PromiseLike<T>): Promise<Attempt<T>>;
-    /**
      * Waits to win the election `name`, runs `fn` as its leader, and resigns however `fn` exits. Settles with the result
      * or error of `fn`. `value` is what observers see, such as an address: one non-empty line, with at most 160 bytes
      * together with `name`.
@@ -609,7 +574,7 @@ export type HoldDurations = {
     lease?: number | undefined;
     /**
      * The maximum time to auto-renew the lease. It never shortens the first lease, so a
-     * short limit also needs a short `lease`. Default: the server's `--max-hold`.
+     * short limit also needs a short `lease`. With 0, the lease is the time limit. Default: the server's `--max-hold`.
      */
     keep?: number | undefined;
 };
@@ -863,22 +828,6 @@ export type Place = {
  */
 export interface AcquireAll extends Acquiring<Tickets> {
 }
-
-/**
- * Options for `withLock` and `tryWithLock`. An acquire that gets no response is always resolved.
- */
-export type LockOptions = Omit<HoldOptions, "keep"> & Keeping & Pick<AcquireOptions, "resolve">;
-
-/**
- * The time limit of `withLock` and `tryWithLock`.
- */
-export type Keeping = {
-    /**
-     * The maximum time, in seconds, to auto-renew the lease. Default: 0 with an explicit
-     * `lease`, which is then the time limit, and otherwise the server's `--max-hold`.
-     */
-    keep?: number | undefined;
-};
 
 /**
  * Options for `campaign`. Durations are in seconds; fractions are rounded up.

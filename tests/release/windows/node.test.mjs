@@ -34,7 +34,7 @@ test('files can have any name', async () => {
   writeFileSync(secretFile, '0123456789abcdef0123456789abcdef\r\n');
   const server = await startServer('--client-secret-file', secretFile);
   const broker = new TicketBroker({ addrs: server.address, secretFile });
-  assert.ok((await broker.withLock('k', ({ token }) => token)) > 0n);
+  assert.ok((await broker.hold('k', ({ token }) => token)) > 0n);
   await broker.close();
   await server.stop();
 });
@@ -42,7 +42,7 @@ test('files can have any name', async () => {
 test('a process exits with an open client and an in-process server', () => {
   for (const end of ['', 'process.exit(0)']) {
     const source = `require('ticketing/testing').startInProcess().then(async ({ address }) => {
-      await new (require('ticketing').TicketBroker)({ addrs: address }).withLock('k', () => console.log('acquired'));
+      await new (require('ticketing').TicketBroker)({ addrs: address }).hold('k', () => console.log('acquired'));
       ${end}
     })`;
     assert.match(execFileSync(process.execPath, ['--eval', source], { encoding: 'utf8', timeout: 60_000 }), /acquired/);

@@ -40,7 +40,7 @@ const { claimFiring } = require('../firing.js');
 const { AsyncLocalStorage } = require('../host.js');
 const input = require('../input.js');
 const { lazyKind, lazyMessage, warnOfLazyResult } = require('../lazy.js');
-const { LOCK_OPTIONS, checkBlock } = require('../params.js');
+const { HOLD_OPTIONS, checkBlock } = require('../params.js');
 const { Drain, drains } = require('./drain.js');
 const { delayJob, isJobEntry } = require('./jobs.js');
 const { Inject, StreamableFile } = require('./peers.js').loadNest();
@@ -150,7 +150,7 @@ function validate(key, options, method) {
   if (typeof key === 'string' && keyFor(key) !== key) {
     throw new TicketInvalidInput(`key ${JSON.stringify(key)} is empty, too long or contains whitespace; pass it through keyFor()`);
   }
-  input.options('options', options, [...LOCK_OPTIONS, 'skip']);
+  input.options('options', options, [...HOLD_OPTIONS, 'resolve', 'skip']);
   const { skip, resolve, lease = DEFAULT_LEASE, ...others } = options;
   if (skip !== undefined) input.flag('skip', skip);
   if (resolve !== undefined) input.flag('resolve', resolve);

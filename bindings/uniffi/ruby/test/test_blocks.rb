@@ -8,7 +8,17 @@ require_relative 'support'
 class BlocksTest < Minitest::Test
   include Support
 
-  CALLS = [[:acquire, 'k'], [:try_acquire, 'k'], [:acquire_all, %w[j k]]].freeze
+  CALLS = [[:hold, 'k'], [:try_hold, 'k'], [:hold, %w[j k]]].freeze
+
+  def test_a_call_that_returns_a_ticket_rejects_a_block_and_sends_nothing
+    broker = connect
+    before = broker.hold('k', &:token)
+    [[:acquire, 'k'], [:try_acquire, 'k'], [:acquire_all, %w[j k]], [:unscoped_hold, 'k']].each do |call|
+      error = assert_raises(ArgumentError) { broker.public_send(*call) { flunk } }
+      assert_match(/\A#{call.first} takes no block/, error.message)
+    end
+    assert_equal before + 1, broker.hold('k', &:token)
+  end
 
   def test_close_waits_for_a_running_block
     address = start_server
@@ -33,7 +43,7 @@ class BlocksTest < Minitest::Test
       require 'ticketing'
       broker = Ticketing::Broker.new(ARGV[0], drain_timeout: 0.2)
       trap('TERM') { broker.close }
-      broker.acquire('k', lease: 250) do |ticket|
+      broker.hold('k', lease: 250) do |ticket|
         Process.kill('TERM', Process.pid)
         sleep 0.01 until ticket.lost?
       end
@@ -43,10 +53,10 @@ class BlocksTest < Minitest::Test
     assert_raises(Ticketing::Timeout) { connect(address).acquire('k', wait: 1) }
   end
 
-  def test_lease_without_keep_is_a_time_limit
+  def test_lease_is_a_time_limit_with_a_keep_of_zero
     broker = connect
     error = assert_raises(Ticketing::NotHeld) do
-      broker.acquire('k', lease: 2) do |ticket|
+      broker.hold('k', lease: 2, keep: 0) do |ticket|
         assert ticket.monitor.lost
         assert_equal :time_limit, ticket.monitor.reason
       end
@@ -55,12 +65,12 @@ class BlocksTest < Minitest::Test
   end
 
   def test_released_ticket_is_not_lost
-    refute_predicate connect.acquire('k', &:itself), :lost?
+    refute_predicate connect.hold('k', &:itself), :lost?
   end
 
   def test_keep_beyond_max_hold_warns
     broker = connect(serve('--max-hold', '300').last)
-    _, stderr = capture_io { broker.acquire('k', keep: 3600) { nil } }
+    _, stderr = capture_io { broker.hold('k', keep: 3600) { nil } }
     assert_match(/ticketing: .*--max-hold/, stderr)
   end
 
@@ -83,13 +93,13 @@ class BlocksTest < Minitest::Test
 
   def test_minimum_hold_outlasts_a_failed_block
     broker = connect
-    assert_raises(IOError) { broker.acquire('k', hold_at_least: 200) { raise IOError } }
+    assert_raises(IOError) { broker.hold('k', hold_at_least: 200) { raise IOError } }
     assert_raises(Ticketing::Timeout) { broker.try_acquire('k') }
   end
 
   def test_minimum_hold_does_not_apply_if_the_block_never_runs
     broker = connect(serve('--max-hold', '0').last)
-    assert_raises(Ticketing::Unsupported) { broker.acquire('k', hold_at_least: 200, keep: 3600) { flunk } }
+    assert_raises(Ticketing::Unsupported) { broker.hold('k', hold_at_least: 200, keep: 3600) { flunk } }
     broker.acquire('k').release
   end
 end

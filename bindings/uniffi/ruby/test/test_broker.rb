@@ -59,11 +59,11 @@ class BrokerTest < Minitest::Test
 
   def test_block_releases_on_every_exit_path
     broker = connect
-    assert_equal 7, broker.acquire('k') { 7 }
-    assert_raises(ZeroDivisionError) { broker.acquire('k') { 1 / 0 } }
-    assert_equal :early, (broker.acquire('k') { break :early })
-    catch(:out) { broker.acquire('k') { throw :out } }
-    broker.acquire('k', &:release)
+    assert_equal 7, broker.hold('k') { 7 }
+    assert_raises(ZeroDivisionError) { broker.hold('k') { 1 / 0 } }
+    assert_equal :early, (broker.hold('k') { break :early })
+    catch(:out) { broker.hold('k') { throw :out } }
+    broker.hold('k', &:release)
     broker.adopt(broker.acquire('k').detach, &:detach).then { |grant| broker.release(grant.key, grant.token) }
     broker.try_acquire('k').release
   end
@@ -71,7 +71,7 @@ class BrokerTest < Minitest::Test
   def test_every_block_fails_after_a_loss
     broker = connect
     lose = ->(ticket) { broker.release('k', ticket.token) }
-    [%w[acquire k], %w[try_acquire k], %w[campaign k a], ['adopt']].each do |call, *args|
+    [%w[hold k], %w[try_hold k], %w[campaign k a], ['adopt']].each do |call, *args|
       run = ->(&block) { broker.public_send(call, *(args.empty? ? [broker.acquire('k').detach] : args), &block) }
       assert_equal :not_held, assert_raises(Ticketing::NotHeld) { run.call(&lose) }.loss_reason
       _, log = capture_subprocess_io do
@@ -179,7 +179,7 @@ class BrokerTest < Minitest::Test
     assert_raises(Ticketing::Closed) { broker.acquire('k') }
     assert_raises(Ticketing::Closed) { broker.wait_ready(1) }
 
-    opened = Ticketing::Broker.open(start_server) { |inner| inner.acquire('k') { inner } }
+    opened = Ticketing::Broker.open(start_server) { |inner| inner.hold('k') { inner } }
     assert_raises(Ticketing::Closed) { opened.acquire('k') }
   end
 
@@ -208,7 +208,7 @@ class BrokerTest < Minitest::Test
   def test_admin_api_shows_client_name
     server, address = serve('--admin', '127.0.0.1:0')
     admin = server.line(/listening.*admin=(\S+)/)[1]
-    connect(address, client_name: 'payroll 2').acquire('k') do
+    connect(address, client_name: 'payroll 2').hold('k') do
       lock = JSON.parse(Net::HTTP.get(URI("http://#{admin}/locks/k")))
       assert_equal 'payroll 2', lock['client_name']
     end

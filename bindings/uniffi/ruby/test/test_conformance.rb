@@ -184,9 +184,6 @@ class ConformanceTest < Minitest::Test
         next broker.public_send(method, *args, **options, &work) unless call['unscoped']
 
         Thread.new(broker.unscoped_hold(*args, **options).tap(&work), &:release).join
-      rescue Ticketing::Timeout
-        # The second name of `try_hold` reports a skip by raising.
-        raise unless method == 'try_acquire'
       ensure
         entered.close
       end
@@ -197,9 +194,9 @@ class ConformanceTest < Minitest::Test
 
     def block_form(call)
       options = { keep: seconds(call['keep']) }.compact
-      return [call['try'] ? :try_hold : :hold, options] if call['hold'] && !call['lock']
+      return [call['call'], options] unless call['hold']
 
-      [call['try'] ? 'try_acquire' : call['call'], options]
+      [call['try'] ? :try_hold : :hold, options]
     end
 
     # Only `campaign` and `adopt` run a block on a plain ticket, so this uses their implementation.

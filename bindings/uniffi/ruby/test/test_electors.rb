@@ -140,7 +140,7 @@ class ElectorsTest < Minitest::Test
     program = ruby(<<~RUBY)
       sleep 0.01 until broker.connections.all?(&:leads)
       Process.setrlimit(:NOFILE, 3)
-      broker.acquire('k') { |ticket| ticket.wait_for_stop(0.02) }
+      broker.hold('k') { |ticket| ticket.wait_for_stop(0.02) }
       terms = Queue.new
       broker.elector('k', 'a') { terms << :term }.running { terms.pop }
       broker.elector('k', 'a') {}.stop

@@ -120,7 +120,7 @@ class HoldTest < Minitest::Test
   end
 
   def test_block_that_cannot_start_does_not_warn_about_its_release
-    [[:hold, 'k'], [:hold, %w[j k]], [:try_hold, 'k'], [:acquire, 'k']].each do |call, keys|
+    [[:hold, 'k'], [:hold, %w[j k]], [:try_hold, 'k']].each do |call, keys|
       broker = connect(drain_timeout: 0)
       # Closes the client after the grant is claimed, and before the block starts.
       trace = TracePoint.new(:call) { broker.close }

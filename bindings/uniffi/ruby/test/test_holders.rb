@@ -8,7 +8,7 @@ require_relative 'support'
 class HoldersTest < Minitest::Test
   include Support
 
-  CALLS = [[:acquire, 'k'], [:acquire_all, %w[k]], [:campaign, 'k', 'a']].freeze
+  CALLS = [[:hold, 'k'], [:hold, %w[k]], [:campaign, 'k', 'a']].freeze
 
   def test_a_failed_or_interrupted_block_signals_its_threads
     broker = connect
@@ -28,7 +28,7 @@ class HoldersTest < Minitest::Test
 
   def test_garbage_collection_does_not_end_the_block_of_an_unreachable_fiber
     program = ruby(<<~RUBY)
-      [[:acquire, 'a'], [:acquire_all, %w[b]], [:campaign, 'c', 'value']].each do |call|
+      [[:hold, 'a'], [:hold, %w[b]], [:campaign, 'c', 'value']].each do |call|
         # The stack of a finished thread cannot keep the fiber alive.
         Thread.new { Fiber.new { broker.public_send(*call) { Fiber.yield } }.resume }.join
       end
@@ -50,11 +50,11 @@ class HoldersTest < Minitest::Test
   end
 
   def test_a_block_with_a_frozen_ticket_raises_its_own_exception
-    assert_raises(IOError) { connect.acquire('k') { |ticket| ticket.freeze && raise(IOError) } }
+    assert_raises(IOError) { connect.hold('k') { |ticket| ticket.freeze && raise(IOError) } }
   end
 
   def test_threads_should_stop_after_any_block
-    ticket = connect.acquire('k', &:itself)
+    ticket = connect.hold('k', &:itself)
     assert_equal [true, true, false], [ticket.should_stop?, ticket.wait_for_stop, ticket.lost?]
   end
 
@@ -77,7 +77,7 @@ class HoldersTest < Minitest::Test
   def test_a_loss_is_a_warning_in_a_forked_child_too
     program = ruby(<<~RUBY)
       key = fork ? 'parent' : 'child'
-      broker.acquire(key, lease: 2) { |ticket| ticket.monitor.lost } rescue nil
+      broker.hold(key, lease: 2, keep: 0) { |ticket| ticket.monitor.lost } rescue nil
       Process.waitall
     RUBY
     %w[parent child].each { |key| program.line(/ticketing: (?=.*lost).*#{key}/) }

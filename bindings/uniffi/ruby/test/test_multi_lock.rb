@@ -16,7 +16,7 @@ class MultiLockTest < Minitest::Test
   KEYS = %w[c a b].freeze
 
   def test_tickets_end_with_their_block
-    result = connect.acquire_all(KEYS.to_set, &:itself)
+    result = connect.hold(KEYS.to_set, &:itself)
     assert_predicate result, :ended?
     assert_equal 0, result.remaining
     [-> { result.release }, -> { result.renew(9) }, -> { result.keep(9) }, -> { result.detach }].each do |attempt|
@@ -34,7 +34,7 @@ class MultiLockTest < Minitest::Test
 
   def test_interrupt_releases_partial_grants
     broker = connect
-    broker.acquire('c') do
+    broker.hold('c') do
       assert_raises(Timeout::Error) { Timeout.timeout(0.3) { broker.acquire_all(KEYS, wait: 200, lease: 250) } }
       Support.until('all locks to be released') { free?(broker, 'a') && free?(broker, 'b') }
     end
@@ -71,7 +71,7 @@ class MultiLockTest < Minitest::Test
   def test_block_reports_every_lost_lock
     broker = connect
     error = assert_raises(Ticketing::NotHeld) do
-      broker.acquire_all(KEYS) { |held| held.tokens.each { |key, token| broker.release(key, token) } }
+      broker.hold(KEYS) { |held| held.tokens.each { |key, token| broker.release(key, token) } }
     end
     assert_equal 2, error.others.size
   end
@@ -80,11 +80,11 @@ class MultiLockTest < Minitest::Test
     broker = connect
     [[[], 'none'], [Array.new(MAX_KEYS + 1, &:to_s), '1 to 256'], [['k'].cycle, 'keys'],
      [['k', ''], '2'], [['k', "bad \xFF utf-8"], 'UTF-8']].each do |keys, message|
-      error = assert_raises(Ticketing::InvalidInput) { broker.acquire_all(keys) { flunk } }
+      error = assert_raises(Ticketing::InvalidInput) { broker.acquire_all(keys) }
       assert_includes error.message, message
     end
     [{ lease: 251 }, { wait: -1 }, { keep: Float::NAN }, { lease: 9, min_remaining: 9 }].each do |options|
-      assert_raises(Ticketing::InvalidInput) { broker.acquire_all(KEYS, **options) { flunk } }
+      assert_raises(Ticketing::InvalidInput) { broker.acquire_all(KEYS, **options) }
     end
     ['k', nil, 7, ['k', 1], ['k', nil]].each { |keys| assert_raises(TypeError) { broker.acquire_all(keys) } }
     assert_raises(TypeError) { broker.acquire_all(KEYS, wait: '10') }

@@ -11,13 +11,13 @@ class ProcessesTest < Minitest::Test
     held = broker.acquire('parent', lease: 200)
     children = Array.new(3) do
       in_child do
-        20.times { broker.acquire('k') { nil } }
+        20.times { broker.hold('k') { nil } }
         assert_raises(Ticketing::Timeout) { broker.try_acquire('parent') }
         assert_predicate held, :lost?
         broker.close
       end
     end
-    20.times { broker.acquire('k') { nil } }
+    20.times { broker.hold('k') { nil } }
     children.each { |pid| assert_succeeds(pid) }
     held.release
   end

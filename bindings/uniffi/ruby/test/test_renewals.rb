@@ -40,7 +40,7 @@ class RenewalsTest < Minitest::Test
 
   def test_block_does_not_run_if_renewal_is_unsupported
     broker = connect(serve('--max-hold', '0').last)
-    calls = [[:acquire, 'k'], [:try_acquire, 'k'], [:acquire_all, %w[k l]]]
+    calls = [[:hold, 'k'], [:try_hold, 'k'], [:hold, %w[k l]]]
     calls.each do |call|
       error = assert_raises(Ticketing::Unsupported) { broker.public_send(*call, keep: 3600) { flunk } }
       assert_match(/does not support lease renewal/, error.message)
@@ -52,14 +52,14 @@ class RenewalsTest < Minitest::Test
 
   def test_keep_option_auto_renews_during_block
     broker = connect
-    kept = broker.acquire('k', lease: 3, keep: 3600) do |ticket|
-      broker.try_acquire('l', lease: 3, keep: 3600) do |tried|
+    kept = broker.hold('k', lease: 3, keep: 3600) do |ticket|
+      broker.try_hold('l', lease: 3, keep: 3600) do |tried|
         sleep 4
         [ticket.kept, tried.kept].each { |each| refute_predicate each, :lost? }
       end
     end
     assert_equal [false, false], kept.map(&:lost)
-    broker.acquire('k') { |ticket| assert_nil ticket.kept }
+    broker.hold('k') { |ticket| assert_nil ticket.kept }
   end
 
   def test_close_marks_auto_renewed_locks_lost
@@ -99,8 +99,8 @@ class RenewalsTest < Minitest::Test
     [0, 250.5, 251, 1e300, *invalid].each { |lease| assert_invalid { ticket.renew(lease) } }
     invalid.each do |up_to|
       assert_invalid { ticket.keep(up_to) }
-      assert_invalid { broker.acquire('another', keep: up_to) { flunk } }
-      assert_invalid { broker.try_acquire('another', keep: up_to) { flunk } }
+      assert_invalid { broker.hold('another', keep: up_to) { flunk } }
+      assert_invalid { broker.try_acquire('another', keep: up_to) }
     end
     [nil, '10', :ten].each do |time|
       assert_raises(TypeError) { ticket.renew(time) }

@@ -12,11 +12,11 @@ class SharesTest < Minitest::Test
 
   def test_every_single_key_form_accepts_shared_and_limit
     broker = connect
-    broker.acquire('k', shared: true) do |first|
+    broker.hold('k', shared: true) do |first|
       assert_equal [first.token, 0, 65_535], share_of(first)
-      assert_equal [first.token, 1, 3], broker.acquire('k', limit: 3) { share_of(_1) }
-      assert_equal [first.token, 1, 2], broker.try_acquire('k', limit: 2) { share_of(_1) }
-      assert_equal [first.token, 1, 65_535], broker.try_acquire('k', shared: true) { share_of(_1) }
+      assert_equal [first.token, 1, 3], broker.hold('k', limit: 3) { share_of(_1) }
+      assert_equal [first.token, 1, 2], broker.try_hold('k', limit: 2) { share_of(_1) }
+      assert_equal [first.token, 1, 65_535], broker.try_hold('k', shared: true) { share_of(_1) }
     end
   end
 

@@ -18,7 +18,7 @@ class ThreadsTest < Minitest::Test
     threads = Array.new(16) do |index|
       Thread.new do
         20.times do
-          brokers[index % 2].acquire('k', wait: 200) do |ticket|
+          brokers[index % 2].hold('k', wait: 200) do |ticket|
             seen = counter
             Thread.pass
             counter = seen + 1
@@ -81,7 +81,7 @@ class ThreadsTest < Minitest::Test
     assert_raises(Timeout::Error) { Timeout.timeout(0.3) { broker.acquire('k', wait: 200) } }
 
     killed = Thread.new { broker.acquire('k', wait: 200) }
-    raised = Thread.new { broker.acquire('k', wait: 200) { flunk } }
+    raised = Thread.new { broker.hold('k', wait: 200) { flunk } }
     Support.until('both waiters to queue') { probe(broker) == 3 }
     killed.kill
     raised.raise(IOError, 'enough')
@@ -94,7 +94,7 @@ class ThreadsTest < Minitest::Test
 
   def test_interrupt_at_any_point_leaks_no_lock
     broker = connect
-    [[:acquire, 'k'], [:acquire_all, %w[j k]]].each do |call|
+    [[:hold, 'k'], [:hold, %w[j k]]].each do |call|
       moments = (0..).find do |moment|
         interrupted = Thread.new do
           interrupt_at(moment) { broker.public_send(*call, lease: 250, keep: 250) { nil } }
@@ -116,7 +116,7 @@ class ThreadsTest < Minitest::Test
     GC.disable
     before = Dir.children('/proc/self/fd').size
     100.times do
-      broker.acquire('k') { assert_raises(Timeout::Error) { Timeout.timeout(0.001) { broker.acquire('k', wait: 9) } } }
+      broker.hold('k') { assert_raises(Timeout::Error) { Timeout.timeout(0.001) { broker.acquire('k', wait: 9) } } }
     end
     assert_operator Dir.children('/proc/self/fd').size - before, :<, 10
   ensure
@@ -179,7 +179,7 @@ class ThreadsTest < Minitest::Test
           broker.wait_ready(60)
           threads = Array.new(8) do |number|
             Thread.new do
-              loop { broker.acquire("k#{number % 4}", wait: 1, lease: 2) { nil } }
+              loop { broker.hold("k#{number % 4}", wait: 1, lease: 2) { nil } }
             rescue Ticketing::Error
               nil
             end

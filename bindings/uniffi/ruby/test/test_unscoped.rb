@@ -19,7 +19,6 @@ class UnscopedTest < Minitest::Test
         end
       end]
       calls.each { |call| assert_includes assert_raises(ArgumentError, &call).message, 'unscoped_hold' }
-      assert_raises(ArgumentError) { broker.unscoped_hold(keys, **options) { flunk } }
     end
     assert broker.try_hold(%w[j k]) { true }
   end

@@ -30,7 +30,7 @@ test('the recipe emits spans under their callers, and metrics without keys', asy
 
   const broker = await start(t);
   const first = await traced(() => broker.acquire('seat'));
-  await traced(() => broker.tryWithLock('seat', assert.fail));
+  await traced(() => broker.tryHold('seat', assert.fail));
   const waiting = traced(() => broker.acquire('seat'));
   await until('a waiter', async () => (await broker.status('seat')).waiters === 1);
   await sleep(110);

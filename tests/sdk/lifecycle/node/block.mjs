@@ -4,11 +4,11 @@ import { closeSync, openSync, writeSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
 import { Worker } from 'node:worker_threads';
 
-import { TicketBroker, fromEnv } from '../../../../bindings/node/index.mjs';
+import { fromEnv } from '../../../../bindings/node/index.mjs';
 import { CASE, KEY, clientOptions, exitOnSigterm, go, isGo, lease, report, stepper, work } from './work.mjs';
 
 const STDIO = [0, 1, 2];
-const call = process.argv[2] ?? 'withLock';
+const call = process.argv[2] ?? 'block';
 
 /** Node.js has no `fork`. */
 async function runChild() {
@@ -56,8 +56,7 @@ async function section(ticket) {
 }
 
 const calls = {
-  withLock: () => broker.withLock(KEY, { lease, keep: 3600 }, section),
-  hold: () => broker.hold(KEY, { lease }, section),
+  block: () => broker.hold(KEY, { lease }, section),
   async unscoped() {
     const ticket = await broker.hold(KEY, { lease });
     try {
@@ -78,7 +77,7 @@ function outcome(name, block) {
 
 if (CASE === 'stdio') for (const descriptor of STDIO) closeSync(descriptor);
 const drainTimeout = CASE === 'subtask' ? 2 : clientOptions.drainTimeout;
-const broker = call === 'withLock' ? new TicketBroker({ ...clientOptions, drainTimeout }) : fromEnv({ drainTimeout });
+const broker = fromEnv({ drainTimeout });
 if (CASE === 'fork') await runChild();
 exitOnSigterm(broker);
 await outcome('result', calls[call]());

@@ -1,6 +1,6 @@
 # frozen_string_literal: true
 
-# The Ruby subjects; see ../README.md. Usage: subject.rb block|hold|unscoped|term
+# The Ruby subjects; see ../README.md. Usage: subject.rb block|unscoped|term
 
 require 'ticketing'
 
@@ -50,9 +50,8 @@ end
 
 def main_block(broker, cancellation, &)
   return unscoped(broker, &) if ARGV.first == 'unscoped'
-  return broker.hold(KEY, lease: LEASE, cancellation:, &) if ARGV.first == 'hold'
 
-  broker.acquire(KEY, lease: LEASE, keep: 3600, resolve: true, cancellation:, &)
+  broker.hold(KEY, lease: LEASE, cancellation:, &)
 end
 
 def work(ticket)

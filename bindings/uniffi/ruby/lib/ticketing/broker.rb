@@ -60,8 +60,8 @@ module Ticketing
     #
     # Waits for up to +wait+ seconds (default 60), and resolves an acquire that gets no response. The +lease+
     # (default 30 seconds) is renewed while the block runs, so a block that hangs keeps the lock for +keep+ seconds,
-    # or else until the server's <tt>--max-hold</tt>, but at least for its first lease. The other options are those
-    # of #acquire.
+    # or else until the server's <tt>--max-hold</tt>, but at least for its first lease. With <tt>keep: 0</tt>, that
+    # lease is the time limit. The other options are those of #acquire.
     #
     # Neither a loss nor #close interrupts the block, so poll <tt>ticket.should_stop?</tt> between steps. The
     # block may release its ticket early, but not detach it.
@@ -101,8 +101,7 @@ module Ticketing
     # Raises ArgumentError if it is given a block, and otherwise the errors with which #hold fails to acquire.
     def unscoped_hold(key, wait: nil, lease: nil, min_remaining: nil, hold_at_least: nil, shared: false, limit: nil,
                       deadline: nil, keep: nil, cancellation: nil)
-      raise ArgumentError, 'unscoped_hold takes no block; to run one under the lock, call `hold`' if block_given?
-
+      reject_block('unscoped_hold') if block_given?
       run(key, key.is_a?(Enumerable), Native.options(binding).merge(hold: true), cancellation, nil)
     end
 
@@ -125,9 +124,6 @@ module Ticketing
     end
 
     # Returns a Ticket with a fixed lease. Prefer #hold or #unscoped_hold, which renew it.
-    #
-    # With a block, this is a second name for #hold, and has its defaults. A +lease+ without +keep+ is then a time
-    # limit: it is not renewed, and the call raises NotHeld if the block outlasts it.
     #
     # Acquires +key+, waiting in its FIFO queue for up to +wait+ seconds (0 to 86400, default 30). The lock is
     # held until it is released or its +lease+ expires (1 to 250 seconds, default 60). Fractions are rounded
@@ -153,33 +149,36 @@ module Ticketing
     # Raises Timeout, Busy, NotConnected or another Error if the lock was not acquired. Raises Indeterminate
     # if the request was sent but no response arrived: do not enter the critical section, and resolve the
     # outcome with Indeterminate#verify. Raises InsufficientLease if the ticket arrives expired or with less
-    # than +min_remaining+ left.
+    # than +min_remaining+ left. Raises ArgumentError if it is given a block, and then sends nothing.
     #
-    # Prefer a block if you expect interruptions: an exception can arrive before the ticket is assigned, and the lock
+    # Prefer #hold if you expect interruptions: an exception can arrive before the ticket is assigned, and the lock
     # then stays held until its lease expires.
     def acquire(key, wait: nil, lease: nil, min_remaining: nil, hold_at_least: nil, shared: false, limit: nil,
-                deadline: nil, resolve: false, keep: nil, cancellation: nil, &block)
-      run(key, false, Native.options(binding).merge(lock: !block.nil?), cancellation, block)
+                deadline: nil, resolve: false, keep: nil, cancellation: nil)
+      reject_block('acquire') if block_given?
+      run(key, false, Native.options(binding), cancellation, nil)
     end
 
     # Acquires 1 to 256 locks, all or none, and returns Tickets. Duplicate keys are ignored. Every client acquires
     # the keys sequentially in the same order, so calls that list them in different orders cannot deadlock.
     # Free keys take one round trip together.
     #
-    # Accepts the same options and block as #acquire, but the locks are always exclusive: +shared+ or a +limit+
+    # Accepts the same options as #acquire, but the locks are always exclusive: +shared+ or a +limit+
     # above 1 raises InvalidInput. +wait+ applies to the whole call. Earlier leases are renewed until the last lock
     # is granted, at which point each must have +min_remaining+ left.
     #
     # Raises the same errors as #acquire, for the lock that could not be acquired.
     def acquire_all(keys, wait: nil, lease: nil, min_remaining: nil, hold_at_least: nil, shared: false, limit: nil,
-                    deadline: nil, resolve: false, keep: nil, cancellation: nil, &block)
-      run(keys, true, Native.options(binding).merge(lock: !block.nil?), cancellation, block)
+                    deadline: nil, resolve: false, keep: nil, cancellation: nil)
+      reject_block('acquire_all') if block_given?
+      run(keys, true, Native.options(binding), cancellation, nil)
     end
 
     # Tries once without queueing, and raises Timeout if the lock is held. Otherwise like #acquire.
     def try_acquire(key, lease: nil, hold_at_least: nil, shared: false, limit: nil, deadline: nil, resolve: false,
-                    keep: nil, cancellation: nil, &block)
-      acquire(key, **Native.options(binding), wait: 0, cancellation:, &block)
+                    keep: nil, cancellation: nil)
+      reject_block('try_acquire', 'try_hold') if block_given?
+      acquire(key, **Native.options(binding), wait: 0, cancellation:)
     end
 
     # Waits to win the election +name+, for up to +wait+ seconds (default: no limit). +value+ is what observers
@@ -308,6 +307,11 @@ module Ticketing
       @native = native
       @registration = TicketingUniffi::Registration.of_broker(native)
       @id = @registration.id
+    end
+
+    # Ruby would ignore the block, so the work would never run, and nothing would release the lock.
+    def reject_block(name, replacement = 'hold')
+      raise ArgumentError, "#{name} takes no block; to run one under the lock, call `#{replacement}`"
     end
 
     # Runs +block+ under the locks +keys+, or returns their ticket. Unless +is_set+, +keys+ is a single key.

@@ -111,8 +111,8 @@ class RailsHoldTest < Minitest::Test
   private
 
   def block_calls
-    [[:hold, 'k'], [:hold, %w[j k]], [:try_hold, 'k'], [:acquire, 'k'], [:try_acquire, 'k'], [:acquire_all, %w[j k]],
-     [:campaign, 'k', 'v']].map { |call| ->(&block) { @broker.public_send(*call, &block) } }
+    [[:hold, 'k'], [:hold, %w[j k]], [:try_hold, 'k'], [:campaign, 'k', 'v']]
+      .map { |call| ->(&block) { @broker.public_send(*call, &block) } }
   end
 end
 
