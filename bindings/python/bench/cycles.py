@@ -3,8 +3,8 @@
     python cycles.py --server 127.0.0.1:5225 --form asyncio --workload contended
 
 A cycle is a block that increments a counter. Prints one line of
-JSON with the fields of `ticketing bench --json`. The block is a `lock` with a fixed lease, or what
-`BENCH_CALL` selects: `hold`, or `keep` for a `lock` with a time limit of an hour.
+JSON with the fields of `ticketing bench --json`. The block is a `hold` with a fixed lease, or what
+`BENCH_CALL` selects: `hold` for the default options, or `keep` for a time limit of an hour.
 """
 
 import argparse
@@ -20,7 +20,7 @@ import ticketing
 
 WAIT, LEASE = 30, 60
 IS_HOLD = os.environ.get("BENCH_CALL") == "hold"
-KEEP = 3600 if os.environ.get("BENCH_CALL") == "keep" else None
+KEEP = 3600 if os.environ.get("BENCH_CALL") == "keep" else 0
 
 #: Every Nth cycle on a key yields between the read and the write, to expose exclusion violations.
 YIELD_INTERVAL = 16
@@ -48,7 +48,7 @@ async def run_tasks(broker: ticketing.TicketBroker, workload: Workload, tasks: i
         for number in workload.numbers:
             start = time.perf_counter_ns()
             key, name, pause = workload.cycle_params(number)
-            async with broker.hold(name) if IS_HOLD else broker.lock(name, wait=WAIT, lease=LEASE, keep=KEEP):
+            async with broker.hold(name) if IS_HOLD else broker.hold(name, wait=WAIT, lease=LEASE, keep=KEEP):
                 seen = workload.counters[key]
                 if pause:
                     await asyncio.sleep(0)
@@ -66,7 +66,7 @@ def run_threads(broker: ticketing.TicketBroker, workload: Workload, threads: int
             for number in iter(workload.take, None):
                 start = time.perf_counter_ns()
                 key, name, pause = workload.cycle_params(number)
-                with broker.hold(name) if IS_HOLD else broker.lock(name, wait=WAIT, lease=LEASE, keep=KEEP):
+                with broker.hold(name) if IS_HOLD else broker.hold(name, wait=WAIT, lease=LEASE, keep=KEEP):
                     seen = workload.counters[key]
                     if pause:
                         time.sleep(0)

@@ -161,8 +161,6 @@ class Session:
         given = options(call, "wait", "lease", "min_remaining", "hold_at_least", "deadline", "keep") | share_options(call)
         if self.threads is not None:
             given["stop"] = self.unscoped.get(call["id"])
-        if call.get("lock"):
-            return broker.try_lock(key(call), **given) if call.get("try") else broker.lock(keys, **given)
         return broker.try_hold(keys, **given) if call.get("try") else broker.hold(keys, **given)
 
     async def acquire(self, call: Line, reply: Reply) -> Held:

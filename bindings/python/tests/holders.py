@@ -15,7 +15,7 @@ from test_asyncio import eventually_async
 
 #: Longer than `TIMEOUT`, so that only a release frees a lock.
 LEASE = 250
-FORMS = ["lock", "keep", "multiple", "campaign", "ticket"]
+FORMS = ["fixed", "keep", "multiple", "campaign", "ticket"]
 
 
 def block_of(broker: ticketing.TicketBroker, form: str) -> Any:
@@ -23,7 +23,7 @@ def block_of(broker: ticketing.TicketBroker, form: str) -> Any:
         return broker.acquire_sync("k", lease=LEASE)
     if form == "campaign":
         return broker.campaign("k", "a", lease=LEASE)
-    return broker.lock(["j", "k"] if form == "multiple" else "k", lease=LEASE, keep=3600 if form == "keep" else None)
+    return broker.hold(["j", "k"] if form == "multiple" else "k", lease=LEASE, keep=3600 if form == "keep" else 0)
 
 
 async def cancel_block(block: Any, body: Callable[[], Awaitable[object]], when: Callable[[], bool] = lambda: True) -> Any:

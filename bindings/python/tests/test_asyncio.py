@@ -220,7 +220,7 @@ def test_grant_to_a_closed_loop_is_released(
 
 def test_closed_loops_keep_no_descriptors(broker: ticketing.TicketBroker, key: str, new_loop: NewLoop) -> None:
     async def cycle() -> None:
-        async with broker.lock(key):
+        async with broker.hold(key):
             pass
 
     open_files, loops = len(os.listdir("/proc/self/fd")), []

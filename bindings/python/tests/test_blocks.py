@@ -13,7 +13,7 @@ Form = Callable[[ticketing.TicketBroker, str, int, Work], object]
 
 
 def with_lock(broker: ticketing.TicketBroker, key: str, lease: int, work: Work) -> None:
-    with broker.lock(key, lease=lease) as ticket:
+    with broker.hold(key, lease=lease, keep=0) as ticket:
         work(ticket)
 
 
@@ -23,7 +23,7 @@ def with_ticket(broker: ticketing.TicketBroker, key: str, lease: int, work: Work
 
 
 def decorator(broker: ticketing.TicketBroker, key: str, lease: int, work: Work) -> None:
-    broker.lock(key, lease=lease)(work)()
+    broker.hold(key, lease=lease, keep=0)(work)()
 
 
 def async_with_ticket(broker: ticketing.TicketBroker, key: str, lease: int, work: Work) -> None:
@@ -35,7 +35,7 @@ def async_with_ticket(broker: ticketing.TicketBroker, key: str, lease: int, work
 
 
 def async_decorator(broker: ticketing.TicketBroker, key: str, lease: int, work: Work) -> None:
-    @broker.lock(key, lease=lease)
+    @broker.hold(key, lease=lease, keep=0)
     async def block(ticket: ticketing.Ticket) -> None:
         await asyncio.to_thread(work, ticket)
 
@@ -98,11 +98,11 @@ def test_block_without_keep_sees_its_lease_expiring(broker: ticketing.TicketBrok
 
 
 async def test_release_is_not_a_loss(broker: ticketing.TicketBroker, key: str) -> None:
-    async with broker.lock(key) as polled:
+    async with broker.hold(key) as polled:
         assert not polled.is_lost() and not polled.lost_sync(0)
         waiting = asyncio.create_task(polled.lost())
         await asyncio.sleep(0)
-    async with broker.lock(key) as unpolled:
+    async with broker.hold(key) as unpolled:
         pass
     assert not await waiting and not await unpolled.lost()
     assert polled.loss_reason is unpolled.loss_reason is None
@@ -120,7 +120,7 @@ async def test_cancelled_block_lets_its_lease_expire(
         finish.set()
 
     with pytest.raises(ticketing.TicketNotHeld) as caught:
-        async with closing.lock(key, lease=250, keep=3600) as ticket:
+        async with closing.hold(key, lease=250, keep=3600) as ticket:
             await asyncio.to_thread(work)
     assert finish.wait(TIMEOUT)
     assert caught.value.loss_reason == ticket.loss_reason == ticket.kept.loss_reason == "closed"
@@ -133,7 +133,7 @@ def test_exit_does_not_release_the_lock_of_a_daemon_thread(server: Server, broke
         broker = ticketing.connect(sys.argv[1])
         entered = threading.Event()
         def work():
-            with broker.lock("daemon", lease=250):
+            with broker.hold("daemon", lease=250):
                 entered.set()
                 threading.Event().wait()
         threading.Thread(target=work, daemon=True).start()
@@ -174,7 +174,7 @@ def test_on_lost_is_called_after_its_loop_has_closed(
 
 def test_keep_beyond_the_maximum_hold_warns(key: str) -> None:
     server = Server("--max-hold", "600")
-    with ticketing.connect(server.address) as broker, broker.lock(key, keep=3600) as ticket:
+    with ticketing.connect(server.address) as broker, broker.hold(key, keep=3600) as ticket:
         assert "--max-hold" in (ticket.kept.warning or "")
     server.stop()
 
@@ -186,7 +186,7 @@ async def test_every_form_accepts_a_minimum_hold(broker: ticketing.TicketBroker,
     broker.acquire_sync("d", hold_at_least=200).release_sync()
     broker.try_acquire_sync("e", hold_at_least=200).release_sync()
     broker.acquire_all_sync(["f"], hold_at_least=200).release_sync()
-    async with broker.lock("g", hold_at_least=200), broker.lock(["h"], hold_at_least=200):
+    async with broker.hold("g", hold_at_least=200), broker.hold(["h"], hold_at_least=200):
         pass
     eventually(lambda: server.held() == 8)
     assert not any(is_free(broker, key) for key in "abcdefgh")

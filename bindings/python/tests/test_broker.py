@@ -33,9 +33,9 @@ async def test_ticket_attributes_and_release(
 
 
 def test_client_name_is_visible_in_the_admin_api(server: Server, key: str) -> None:
-    with ticketing.connect(server.address, client_name="payroll 2") as broker, broker.lock(key):
+    with ticketing.connect(server.address, client_name="payroll 2") as broker, broker.hold(key):
         assert server.lock(key)["client_name"] == "payroll 2"
-    with ticketing.connect(server.address) as broker, broker.lock(key):
+    with ticketing.connect(server.address) as broker, broker.hold(key):
         assert "@" in server.lock(key)["client_name"]
     with pytest.raises(ticketing.TicketInvalidInput, match="client_name is not valid Unicode"):
         ticketing.connect(server.address, client_name="\ud800")
@@ -59,10 +59,10 @@ def test_blocking_api(broker: ticketing.TicketBroker, key: str) -> None:
 async def test_context_managers_release(broker: ticketing.TicketBroker, key: str) -> None:
     async with await broker.acquire(key) as ticket:
         assert ticket.remaining() > 0
-    async with broker.lock(key, lease=5) as second:
+    async with broker.hold(key, lease=5) as second:
         assert second.token > ticket.token
         await second.release()
-    with broker.lock(key) as third, pytest.raises(ticketing.TicketTimeout):
+    with broker.hold(key) as third, pytest.raises(ticketing.TicketTimeout):
         await broker.try_acquire(key)
     assert third.remaining() == 0
 
@@ -70,7 +70,7 @@ async def test_context_managers_release(broker: ticketing.TicketBroker, key: str
 async def test_lock_object_rejects_concurrent_use(broker: ticketing.TicketBroker, key: str) -> None:
     """Two blocks sharing it could release each other's ticket once the first lease has expired."""
     held = await broker.acquire(key)
-    lock = broker.lock(key, wait=200)
+    lock = broker.hold(key, wait=200)
 
     async def enter() -> None:
         async with lock:
@@ -85,7 +85,7 @@ async def test_lock_object_rejects_concurrent_use(broker: ticketing.TicketBroker
     await held.release()
     await waiting
     # The object is reusable, even after a failed acquire.
-    no_wait = broker.lock(key, wait=0)
+    no_wait = broker.hold(key, wait=0)
     async with lock:
         with pytest.raises(ticketing.TicketTimeout):
             async with no_wait:
@@ -96,13 +96,13 @@ async def test_lock_object_rejects_concurrent_use(broker: ticketing.TicketBroker
 
 @pytest.mark.filterwarnings("ignore::ticketing.TicketWarning")
 async def test_decorator_acquires_a_ticket_per_call(broker: ticketing.TicketBroker, key: str) -> None:
-    @broker.lock(key, wait=20)
+    @broker.hold(key, wait=20)
     async def add(ticket: ticketing.Ticket, number: int) -> tuple[int, int]:
         """Adds."""
         await asyncio.sleep(0)
         return ticket.token, number + 1
 
-    @broker.lock(key + ":sync")
+    @broker.hold(key + ":sync")
     def double(ticket: ticketing.Ticket, number: int) -> int:
         assert ticket.remaining() > 0
         return 2 * number
@@ -113,7 +113,7 @@ async def test_decorator_acquires_a_ticket_per_call(broker: ticketing.TicketBrok
     assert (double(4), add.__doc__) == (8, "Adds.")
     with pytest.raises(TypeError, match="generator"):
 
-        @broker.lock(key)
+        @broker.hold(key)
         def generator(ticket: ticketing.Ticket) -> object:
             yield ticket
 
@@ -121,7 +121,7 @@ async def test_decorator_acquires_a_ticket_per_call(broker: ticketing.TicketBrok
         pytest.fail("ran without the lock")
 
     # The lambda hides that the function is async, as some decorators do.
-    hidden: Callable[[], object] = broker.lock(key)(lambda ticket: coroutine(ticket))
+    hidden: Callable[[], object] = broker.hold(key)(lambda ticket: coroutine(ticket))
     with pytest.raises(TypeError, match="returned a coroutine"):
         hidden()
 

@@ -83,7 +83,7 @@ async def test_close_releases_a_block_that_ends(server: Server, broker: ticketin
 @pytest.mark.parametrize("swallows_all", [False, True])
 async def test_loss_cannot_be_swallowed(server: Server, broker: ticketing.TicketBroker, swallows_all: bool) -> None:
     with pytest.raises(ticketing.TicketNotHeld) as caught:
-        async with broker.lock("k", lease=LEASE, keep=3600) as ticket:
+        async with broker.hold("k", lease=LEASE, keep=3600) as ticket:
             server.force_release("k", ticket.token)
             with contextlib.suppress(asyncio.CancelledError):
                 await asyncio.sleep(TIMEOUT)
@@ -98,7 +98,7 @@ async def test_loss_cannot_be_swallowed(server: Server, broker: ticketing.Ticket
 async def test_stopped_block_is_cancelled_again_only_by_a_loss(server: Server, broker: ticketing.TicketBroker) -> None:
     stop = ticketing.StopEvent()
     with pytest.raises(ticketing.TicketNotHeld) as caught:
-        async with broker.lock("k", lease=LEASE, keep=3600, stop=stop) as ticket:
+        async with broker.hold("k", lease=LEASE, keep=3600, stop=stop) as ticket:
             stop.set()
             with pytest.raises(asyncio.CancelledError):
                 await asyncio.sleep(TIMEOUT)
@@ -114,16 +114,16 @@ def test_unobserved_loss_is_visible_after_the_block(server: Server, broker: tick
     assert ticket.is_lost() and ticket.loss_only.is_lost() and ticket.should_stop()
 
 
-@pytest.mark.parametrize("form", ["lock", "campaign"])
+@pytest.mark.parametrize("form", ["hold", "campaign"])
 def test_thread_is_withdrawn_or_signalled(server: Server, broker: ticketing.TicketBroker, form: str) -> None:
     stop = ticketing.StopEvent()
-    block: Any = broker.lock("k", wait=LEASE, stop=stop) if form == "lock" else broker.campaign("k", "a")
+    block: Any = broker.hold("k", wait=LEASE, stop=stop) if form == "hold" else broker.campaign("k", "a")
     enter = block(lambda _: pytest.fail("entered the block"))
     with block as ticket:
         waiters = on_threads(2, lambda _: enter())
         eventually(lambda: server.waiting() == 2)
         assert not ticket.wait_for_stop_sync(0)
-        (stop.set if form == "lock" else block.cancel)()
+        (stop.set if form == "hold" else block.cancel)()
         for waiter in waiters + on_threads(1, lambda _: enter()):
             assert isinstance(waiter.exception(TIMEOUT), concurrent.futures.CancelledError)
         eventually(lambda: server.waiting() == 0)
@@ -133,8 +133,8 @@ def test_thread_is_withdrawn_or_signalled(server: Server, broker: ticketing.Tick
 
 async def test_stop_event_withdraws_a_task(server: Server, broker: ticketing.TicketBroker) -> None:
     stop = ticketing.StopEvent()
-    async with broker.lock("k"):
-        waiter = asyncio.create_task(broker.lock("k", stop=stop).__aenter__())
+    async with broker.hold("k"):
+        waiter = asyncio.create_task(broker.hold("k", stop=stop).__aenter__())
         await eventually_async(lambda: server.waiting() == 1)
         join(on_threads(1, lambda _: stop.set()))
         await eventually_async(lambda: waiter.cancelled() and server.waiting() == 0)
@@ -142,7 +142,7 @@ async def test_stop_event_withdraws_a_task(server: Server, broker: ticketing.Tic
 
 async def test_swallowed_advance_notice_is_repeated(broker: ticketing.TicketBroker) -> None:
     with pytest.raises(ticketing.TicketNotHeld):
-        async with broker.lock("k", lease=3, keep=0):
+        async with broker.hold("k", lease=3, keep=0):
             for _ in range(3):
                 with pytest.raises(asyncio.CancelledError):
                     await asyncio.sleep(TIMEOUT)
@@ -170,7 +170,7 @@ def test_grants_to_tasks_that_their_batch_cancels_are_released(broker: ticketing
 
     async def main() -> None:
         async def hold(key: str) -> None:
-            async with broker.lock(key, lease=LEASE):
+            async with broker.hold(key, lease=LEASE, keep=0):
                 for task in tasks:
                     task.cancel()
 

@@ -39,7 +39,7 @@ async def test_revocation_cancels_the_block(
     if kind == "campaign":
         block = broker.campaign(key, "a", lease=250)
     else:
-        block = broker.lock(key, lease=250, shared=True, keep=3600)
+        block = broker.hold(key, lease=250, shared=True, keep=3600)
     with pytest.raises(ticketing.TicketNotHeld, match="its block was cancelled") as caught:
         async with block as ticket:
             server.force_release(key, ticket.token)

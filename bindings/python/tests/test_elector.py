@@ -96,7 +96,7 @@ def test_elector_survives_collection_and_ends_with_its_loop(server: Server, brok
         await asyncio.Event().wait()
 
     async def main() -> None:
-        async with broker.lock("k"):
+        async with broker.hold("k"):
             broker.elector("k", "a", lead, lease=250).start()
             await eventually_async(lambda: server.waiting() == 1)
             gc.collect()

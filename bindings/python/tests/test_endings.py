@@ -53,7 +53,7 @@ async def test_failed_async_block_signals_first_and_keeps_its_error(broker: tick
 
 async def test_failed_async_block_does_not_swallow_a_cancellation(broker: ticketing.TicketBroker) -> None:
     async def fail() -> None:
-        async with broker.lock("k") as ticket:
+        async with broker.hold("k") as ticket:
             ticket.on_lost(task.cancel)
             asyncio.get_running_loop().call_soon(task.cancel)
             raise KeyError
@@ -67,7 +67,7 @@ async def test_failed_async_block_does_not_swallow_a_cancellation(broker: ticket
 def test_hung_callback_does_not_hold_the_lock(broker: ticketing.TicketBroker, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("ticketing._loss.CALLBACK_WAIT_SECS", 0.05)
     finish = threading.Event()
-    with pytest.raises(KeyError), broker.lock("k") as ticket:
+    with pytest.raises(KeyError), broker.hold("k") as ticket:
         ticket.on_lost(finish.wait)
         raise KeyError
     assert is_free(broker, "k")
@@ -75,14 +75,14 @@ def test_hung_callback_does_not_hold_the_lock(broker: ticketing.TicketBroker, mo
 
 
 def test_failed_block_still_reports_an_unobserved_loss(broker: ticketing.TicketBroker) -> None:
-    with pytest.raises(KeyError), broker.lock("k") as ticket:
+    with pytest.raises(KeyError), broker.hold("k") as ticket:
         broker.release_sync("k", ticket.token)
         raise KeyError
     assert ticket.loss_only.is_lost()
 
 
 def test_signal_of_a_successful_block_is_final(broker: ticketing.TicketBroker) -> None:
-    with broker.lock("k") as ticket:
+    with broker.hold("k") as ticket:
         assert not ticket.is_lost()
     broker.close_sync()
     assert not ticket.is_lost()
@@ -95,7 +95,7 @@ async def test_untracked_thread_is_signalled(broker: ticketing.TicketBroker, end
 
     @contextlib.asynccontextmanager
     async def block() -> AsyncIterator[None]:
-        async with broker.lock("k") as ticket:
+        async with broker.hold("k") as ticket:
             tickets.append(ticket)
             yield
 
@@ -163,11 +163,11 @@ def test_exit_from_a_term_signals_although_the_loop_never_resumes(server: Server
 
 def test_drain_timeout_bounds_the_close(server: Server, broker: ticketing.TicketBroker) -> None:
     closing = ticketing.connect(server.address, drain_timeout=2 * TIMEOUT)
-    with concurrent.futures.ThreadPoolExecutor() as pool, closing.lock("k", lease=250) as ticket:
+    with concurrent.futures.ThreadPoolExecutor() as pool, closing.hold("k", lease=250) as ticket:
         close = pool.submit(closing.close_sync)
         assert ticket.wait_for_stop_sync(TIMEOUT) and not close.done()
         other = ticketing.connect(server.address, drain_timeout=0)
-        with pytest.raises(ticketing.TicketNotHeld), other.lock("j", lease=250) as drained:
+        with pytest.raises(ticketing.TicketNotHeld), other.hold("j", lease=250) as drained:
             other.close_sync()
             assert drained.loss_only.is_lost() and not is_free(broker, "j")
         ticket.release_sync()
@@ -203,14 +203,14 @@ def wrapped(function: Callable[..., Any]) -> Callable[..., Any]:
 
 @pytest.mark.parametrize("function", [wrapped(rows), wrapped(async_rows), session, async_session])
 def test_decorator_rejects_a_wrapped_generator(broker: ticketing.TicketBroker, function: Callable[..., Any]) -> None:
-    locked: Callable[[], object] = broker.lock("k")(function)
+    locked: Callable[[], object] = broker.hold("k")(function)
     with pytest.raises(TypeError, match="wraps a generator"):
         locked()
     assert is_free(broker, "k")
 
 
 async def test_async_function_can_return_a_coroutine_with_a_warning(broker: ticketing.TicketBroker) -> None:
-    @broker.lock("k")
+    @broker.hold("k")
     async def prepare(_: ticketing.Ticket) -> Awaitable[str]:
         return asyncio.sleep(0, "sent")
 
@@ -226,8 +226,8 @@ async def test_decorator_warns_of_a_deferred_result(broker: ticketing.TicketBrok
         return result
 
     with pytest.warns(ticketing.TicketWarning, match="runs after the release") as caught:
-        assert await broker.lock("k")(function)() is result
-        assert await asyncio.to_thread(broker.lock("k")(lambda _: result)) is result
+        assert await broker.hold("k")(function)() is result
+        assert await asyncio.to_thread(broker.hold("k")(lambda _: result)) is result
     assert len(caught) == 2
 
 
@@ -242,9 +242,9 @@ def test_decorator_accepts_finished_results(broker: ticketing.TicketBroker) -> N
 
     finished = concurrent.futures.Future[int]()
     finished.set_result(1)
-    assert broker.lock("k")(lambda _: finished)() is finished
-    assert broker.lock("k")(to_list)() == [1]
-    assert broker.lock("k")(to_file)().read() == b"\1"
+    assert broker.hold("k")(lambda _: finished)() is finished
+    assert broker.hold("k")(to_list)() == [1]
+    assert broker.hold("k")(to_file)().read() == b"\1"
 
 
 def test_elector_reports_a_wrapped_generator(broker: ticketing.TicketBroker, caplog: pytest.LogCaptureFixture) -> None:

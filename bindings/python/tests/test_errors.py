@@ -21,7 +21,7 @@ def test_errors_report_whether_they_are_transient(broker: ticketing.TicketBroker
     class ApplicationTimeout(ticketing.TicketTimeout):
         kind = "timeout"
 
-    with broker.lock(key), pytest.raises(ticketing.TicketError) as caught:
+    with broker.hold(key), pytest.raises(ticketing.TicketError) as caught:
         broker.try_acquire_sync(key)
     assert type(caught.value) is ticketing.TicketTimeout and caught.value.args == (str(caught.value),)
     assert caught.value.transient and ApplicationTimeout.transient and ticketing.TicketIndeterminate.transient
@@ -47,7 +47,7 @@ def test_error_from_another_process_cannot_be_verified() -> None:
 
 
 def test_ticket_and_broker_cannot_be_pickled(broker: ticketing.TicketBroker, key: str) -> None:
-    with broker.lock(key) as ticket:
+    with broker.hold(key) as ticket:
         for obj in (ticket, broker):
             with pytest.raises(TypeError, match="cannot be pickled"):
                 pickle.dumps(obj)

@@ -101,7 +101,7 @@ def stored_tokens(database: Database) -> dict[str, int]:
 
 
 def test_multi_lock_fences_every_key(database: Database, broker: ticketing.TicketBroker) -> None:
-    with broker.lock(["seat:13", "seat:12"]) as both:
+    with broker.hold(["seat:13", "seat:12"]) as both:
         tokens, domain = both.tokens, both.domain
         sell(database, both, "a")
         assert stored_tokens(database) == tokens
@@ -144,13 +144,13 @@ def test_share_is_fenced_by_generation_and_slot(
     sell(database, current, "second permit")
     sell(database, stale, "first permit")
     broker.release_sync("seat:12", stale.token)
-    with broker.lock("seat:12", limit=2) as successor:
+    with broker.hold("seat:12", limit=2) as successor:
         sell(database, successor, "next holder of the first slot")
     with pytest.raises(fencing.StaleToken):
         sell(database, stale, "too late")
     sell(database, current, "second permit again")
     broker.release_sync("seat:12", current.token)
-    with broker.lock("seat:12") as writer:
+    with broker.hold("seat:12") as writer:
         sell(database, writer, "writer")
     with pytest.raises(fencing.StaleToken):
         sell(database, current, "too late")
@@ -161,7 +161,7 @@ def test_share_is_fenced_by_generation_and_slot(
 
 
 def test_adopted_multi_lock_keeps_its_shares(database: Database, broker: ticketing.TicketBroker) -> None:
-    with broker.lock("a", limit=2) as first:
+    with broker.hold("a", limit=2) as first:
         with broker.adopt_sync([broker.acquire_sync(key, limit=2).detach() for key in "ab"]) as both:
             sell(database, both, "second permit")
         sell(database, first, "first permit")
@@ -603,7 +603,7 @@ def test_sqlalchemy_scoped_session(database: Database) -> None:
 
 def test_sqlalchemy_fences_a_multi_lock(database: Database, broker: ticketing.TicketBroker) -> None:
     engine = sqlalchemy.create_engine(database.sqlalchemy)
-    with broker.lock(["seat:13", "seat:12"]) as both:
+    with broker.hold(["seat:13", "seat:12"]) as both:
         with sqlalchemy.orm.Session(engine) as session, session.begin():
             ticketing.fencing.sqlalchemy.guard(session, both)
         assert stored_tokens(database) == both.tokens

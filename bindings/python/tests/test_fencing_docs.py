@@ -123,9 +123,9 @@ def test_redis_script_fences_readers_by_generation(broker: ticketing.TicketBroke
         generation = f"{ticket.generation:020}"
         return redis.command("EVAL", script, "2", "{catalog}fence", "{catalog}", DOMAIN, generation, "x")
 
-    with broker.lock("catalog", shared=True) as first, broker.lock("catalog", shared=True) as second:
+    with broker.hold("catalog", shared=True) as first, broker.hold("catalog", shared=True) as second:
         assert write(second) == write(first) == ["written"]
-    with broker.lock("catalog") as writer:
+    with broker.hold("catalog") as writer:
         assert write(writer) == ["written"]
         assert write(second) == ["stale", f"{writer.token:020}"]
     redis.close()

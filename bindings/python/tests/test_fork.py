@@ -138,7 +138,7 @@ def test_child_can_create_its_own_broker(server: Server) -> None:
             assert not is_free(child_broker, "fork-own")
             child_broker.acquire_sync("fork-child").release_sync()
             async def cycle():
-                async with child_broker.lock("fork-child"):
+                async with child_broker.hold("fork-child"):
                     pass
             asyncio.run(cycle())
         # Logging works in the child too.
@@ -222,7 +222,7 @@ def test_fork_in_a_running_loop(server: Server) -> None:
             held = await broker.acquire("fork-loop", lease=250)
 
             async def cycle():
-                async with broker.lock("fork-loop", wait=250):
+                async with broker.hold("fork-loop", wait=250):
                     await asyncio.sleep(0)
 
             tasks = [asyncio.create_task(cycle()) for _ in range(10)]
@@ -272,7 +272,7 @@ def test_multiprocessing(server: Server) -> None:
 
     def work(number):
         for _ in range(10):
-            with broker.lock("mp", wait=250):
+            with broker.hold("mp", wait=250):
                 seen = counter.value
                 time.sleep(0)
                 counter.value = seen + 1
@@ -298,7 +298,7 @@ def test_preloaded_workers(server: Server) -> None:
     broker = ticketing.connect(sys.argv[1])
     broker.wait_ready_sync()
 
-    @broker.lock("preload", wait=250)
+    @broker.hold("preload", wait=250)
     def page(ticket):
         os.write(1, b"%d " % ticket.token)
 

@@ -81,7 +81,7 @@ def test_finalizer_may_use_the_broker(broker: ticketing.TicketBroker, key: str) 
 def test_released_or_detached_ticket_does_not_warn(broker: ticketing.TicketBroker, key: str) -> None:
     with warnings.catch_warnings():
         warnings.simplefilter("error")
-        with broker.lock(key):
+        with broker.hold(key):
             pass
         grant = broker.acquire_sync(key).detach()
         broker.release_sync(grant.key, grant.token)

@@ -40,7 +40,7 @@ async def test_every_form_can_be_adopted(broker: ticketing.TicketBroker, key: st
 
 @pytest.mark.parametrize("form", [*FORMS.values(), dataclasses.asdict], ids=[*FORMS, "asdict"])
 def test_share_survives_every_form(broker: ticketing.TicketBroker, key: str, form: Callable[[Grant], Any]) -> None:
-    with broker.lock(key, limit=3) as first:
+    with broker.hold(key, limit=3) as first:
         grant = broker.acquire_sync(key, limit=3).detach()
         with broker.adopt_sync(form(grant)) as ticket:
             assert isinstance(ticket, ticketing.Ticket) and ticket.token > grant.token > first.token
@@ -77,7 +77,7 @@ def test_exclusive_grant_has_only_five_fields() -> None:
 
 def test_invalid_grants_are_rejected(broker: ticketing.TicketBroker, key: str) -> None:
     untyped: Any = broker
-    with broker.lock(key) as ticket:
+    with broker.hold(key) as ticket:
         with pytest.raises(ticketing.TicketNotHeld):
             broker.adopt_sync({"key": key, "token": ticket.token + 1})
         malformed: list[Any] = ["", "{", b"\xff", "\ud800", {}, [], "[]", {"key": key, "token": -1}, [[]]]

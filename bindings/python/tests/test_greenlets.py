@@ -39,7 +39,7 @@ def test_holder_runs_while_other_greenlets_wait(server: Server, patched: str) ->
     inside, order = [], []
 
     def sell(number):
-        with broker.lock("green", wait=40, lease=40):
+        with broker.hold("green", wait=40, lease=40):
             inside.append(number)
             assert len(inside) == 1
             time.sleep(0.002)
@@ -239,7 +239,7 @@ def test_stop_does_not_wait_in_a_greenlet_of_the_function(server: Server) -> Non
     "start",
     [
         "broker.elector('k', 'a', step).start()",
-        "gevent.spawn(broker.lock('k')(step))",
+        "gevent.spawn(broker.hold('k')(step))",
         "gevent.spawn(share, broker.acquire_sync('k'))",
     ],
 )
@@ -272,7 +272,7 @@ def test_forked_child_does_not_continue_a_step(server: Server, start: str) -> No
         return "alive"
 
     def fork():
-        with broker.lock("forker") as ticket:
+        with broker.hold("forker") as ticket:
             bystander = gevent.spawn(leave, ticket)
             gevent.sleep(0)
             subprocess.run([sys.executable, "-S", "-c", ""])
@@ -298,7 +298,7 @@ def test_forked_child_kills_only_the_holders_that_resume(server: Server) -> None
     events, started, ended = [gevent.event.Event() for _ in range(3)], [], []
 
     def hold(number):
-        with broker.lock(f"k{number}"):
+        with broker.hold(f"k{number}"):
             try:
                 started.append(number)
                 events[number].wait()

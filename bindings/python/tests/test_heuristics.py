@@ -24,7 +24,7 @@ def test_async_work_does_not_start_if_anyio_threads_cannot_be_tracked(server: Se
         async def main():
             async with ticketing.TicketBroker(sys.argv[1]) as broker:
                 with pytest.raises(RuntimeError, match="AnyIO"):
-                    async with broker.lock("k", lease=250):
+                    async with broker.hold("k", lease=250):
                         print("ran untracked")
                 async with broker.elector("k", "a", lead, lease=250):
                     assert "AnyIO" in str(await errors.get())
@@ -53,7 +53,7 @@ def test_unusable_anyio_does_not_affect_blocks(server: Server, change: str) -> N
         {change}
 
         async def main():
-            async with ticketing.TicketBroker(sys.argv[1]) as broker, broker.lock("k"):
+            async with ticketing.TicketBroker(sys.argv[1]) as broker, broker.hold("k"):
                 pass
 
         asyncio.run(main())

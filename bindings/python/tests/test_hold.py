@@ -298,28 +298,6 @@ def test_unconfirmed_release_is_shown_without_a_log_handler(
         eventually(lambda: "end of a hold is unconfirmed" in caplog.text)
 
 
-def test_try_hold_skips_only_its_own_contention(broker: TicketBroker, key: str) -> None:
-    @broker.try_hold(key)
-    def job(ticket: Ticket) -> None:
-        with broker.hold(key, wait=0):
-            pass
-
-    with broker.hold(key):
-        assert job() is SKIPPED
-    with pytest.raises(ticketing.TicketTimeout):
-        job()
-
-
-def test_misuse_names_the_call(broker: TicketBroker, key: str) -> None:
-    with pytest.warns(ticketing.TicketWarning, match=r"broker\.hold\("):
-        broker.hold(key)
-    with pytest.warns(ticketing.TicketWarning, match=r"broker\.try_hold\("):
-        broker.try_hold(key)
-    untyped: Any = broker
-    with pytest.raises(TypeError, match="wait"):
-        untyped.try_hold(key, wait=None)
-
-
 @pytest.fixture
 def environ(monkeypatch: pytest.MonkeyPatch) -> dict[str, str]:
     """Replaces `os.environ` only, so that the variables never reach the C environment."""

@@ -248,7 +248,7 @@ def test_every_acquire_validates_deadline_and_resolve(broker: ticketing.TicketBr
         lambda **options: untyped.acquire_sync("k", **options),
         lambda **options: untyped.try_acquire_sync("k", **options),
         lambda **options: untyped.acquire_all_sync(["k"], **options),
-        lambda **options: untyped.lock("k", **options).__enter__(),
+        lambda **options: untyped.hold("k", **options).__enter__(),
         lambda **options: untyped.campaign("k", "a", **options).__enter__(),
     ]
     for call in calls:
@@ -262,7 +262,7 @@ def test_every_acquire_validates_deadline_and_resolve(broker: ticketing.TicketBr
 
 @pytest.mark.parametrize(
     "name",
-    ["acquire", "acquire_sync", "try_acquire", "try_acquire_sync", "acquire_all", "acquire_all_sync", "lock", "try_lock", "campaign"],
+    ["acquire", "acquire_sync", "try_acquire", "try_acquire_sync", "acquire_all", "acquire_all_sync", "hold", "try_hold", "campaign"],
 )
 def test_every_option_reaches_the_core(broker: ticketing.TicketBroker, name: str) -> None:
     """Options are passed by name, so the core would ignore a parameter that it does not know."""
@@ -286,7 +286,7 @@ def test_addrs_of_the_wrong_type_are_named() -> None:
 
 
 def test_copy_of_a_lock_is_independent(broker: ticketing.TicketBroker) -> None:
-    lock = broker.lock("k", shared=True)
+    lock = broker.hold("k", shared=True)
     with copy.copy(lock) as first, lock as second:
         assert first.token != second.token
 

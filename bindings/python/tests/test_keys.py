@@ -27,9 +27,9 @@ class Text:
 
 @pytest.mark.parametrize("wrap", [lazystr, collections.UserString, lambda key: SimpleLazyObject(lambda: key), Text])
 def test_string_like_object_is_one_key(broker: ticketing.TicketBroker, wrap: Callable[[str], Any]) -> None:
-    with broker.lock(wrap("report")) as ticket:
+    with broker.hold(wrap("report")) as ticket:
         assert ticket.key == "report" and not is_free(broker, "report")
-    with broker.lock([wrap("report"), "other"]) as both:
+    with broker.hold([wrap("report"), "other"]) as both:
         assert list(both.tokens) == ["other", "report"]
     broker.release_sync(wrap("report"), broker.acquire_sync(wrap("report")).detach().token)
     assert ticketing.key_for(wrap("two words")) == ticketing.key_for("two words")
@@ -40,7 +40,7 @@ def test_string_like_object_is_one_key(broker: ticketing.TicketBroker, wrap: Cal
 def test_lazy_key_of_a_decorator_is_evaluated_for_each_call(broker: ticketing.TicketBroker) -> None:
     keys = iter(["first", "second"])
     key: Any = lazy(keys.__next__, str)()
-    locked = broker.lock(key)(lambda ticket: ticket.key)
+    locked = broker.hold(key)(lambda ticket: ticket.key)
     assert [locked(), locked()] == ["first", "second"]
 
 
@@ -49,13 +49,13 @@ def test_lazy_key_of_a_decorator_is_evaluated_for_each_call(broker: ticketing.Ti
 def test_collections_and_iterators_are_lists(
     broker: ticketing.TicketBroker, collect: Callable[[list[str]], list[str]], keys: list[str]
 ) -> None:
-    with broker.lock(collect(keys)) as held:
+    with broker.hold(collect(keys)) as held:
         assert list(held.tokens) == sorted(set(keys))
 
 
 def test_key_for_accepts_any_name(broker: ticketing.TicketBroker) -> None:
     names: list[str | bytes] = ["", "two words", "é" * 100, "\udcfe", b"\xff"]
-    with broker.lock(map(ticketing.key_for, names)) as held:
+    with broker.hold(map(ticketing.key_for, names)) as held:
         assert len(held.tokens) == len(names)
     assert ticketing.key_for("caf\udce9") == ticketing.key_for(b"caf\xe9")
     with pytest.raises(ticketing.TicketInvalidInput, match="name is not valid Unicode"):
@@ -72,7 +72,7 @@ async def test_the_cancellation_of_a_large_set_names_only_its_first_keys(broker:
             await asyncio.sleep(60)
 
 
-@pytest.mark.parametrize("call", ["hold", "try_hold", "lock", "acquire_all_sync"])
+@pytest.mark.parametrize("call", ["hold", "try_hold", "acquire_all_sync"])
 def test_an_endless_iterator_of_keys_is_rejected(broker: ticketing.TicketBroker, call: str) -> None:
     numbers = itertools.count()
     with pytest.raises(ticketing.TicketInvalidInput, match="invalid keys"):

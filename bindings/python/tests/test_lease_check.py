@@ -18,12 +18,12 @@ async def acquire(broker: ticketing.TicketBroker, key: str) -> None:
 
 
 async def block(broker: ticketing.TicketBroker, key: str) -> None:
-    async with broker.lock(key, lease=LEASE, min_remaining=MIN_REMAINING):
+    async with broker.hold(key, lease=LEASE, min_remaining=MIN_REMAINING, keep=0):
         pytest.fail("ran with an insufficient lease")
 
 
 async def decorated(broker: ticketing.TicketBroker, key: str) -> None:
-    @broker.lock(key, lease=LEASE, min_remaining=MIN_REMAINING)
+    @broker.hold(key, lease=LEASE, min_remaining=MIN_REMAINING, keep=0)
     async def function(ticket: ticketing.Ticket) -> None:
         pytest.fail("ran with an insufficient lease")
 

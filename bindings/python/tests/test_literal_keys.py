@@ -8,7 +8,7 @@ def ship(ticket: object, order: int) -> int:
     return order
 
 
-@pytest.mark.parametrize("form", ["hold", "try_hold", "lock", "try_lock"])
+@pytest.mark.parametrize("form", ["hold", "try_hold"])
 def test_key_that_names_a_parameter_warns(broker: ticketing.TicketBroker, form: str) -> None:
     lists = [] if form.startswith("try") else [["a", "order:{order}"]]
     for key in ["order:{order}", "order:{order.id}", "order:{order:05}", *lists]:

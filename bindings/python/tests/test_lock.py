@@ -1,4 +1,4 @@
-"""`lock()` as a context manager and decorator: results, signatures and warnings."""
+"""`hold` as a context manager and decorator: results, signatures and warnings."""
 
 import asyncio
 import contextlib
@@ -23,23 +23,15 @@ from holders import block_of
 from support import TIMEOUT, Proxy, Server, eventually, python, stdout_of
 
 
-def test_positional_arguments_are_the_wait_and_a_fixed_lease(broker: ticketing.TicketBroker, key: str) -> None:
-    with pytest.raises(ticketing.TicketNotHeld) as caught, broker.lock(key, 0, 2) as ticket:
-        with pytest.raises(ticketing.TicketTimeout), broker.lock(key, 0):
-            pass
-        assert ticket.lost_sync(TIMEOUT)
-    assert caught.value.loss_reason == "time_limit"
-
-
 def test_unused_lock_warns(broker: ticketing.TicketBroker, key: str) -> None:
-    with pytest.warns(ticketing.TicketWarning, match=f"lock '{key}' was never acquired"):
-        broker.lock(key)
+    with pytest.warns(ticketing.TicketWarning, match=rf"lock '{key}' was never acquired.*broker\.hold\("):
+        broker.hold(key)
     with warnings.catch_warnings():
         warnings.simplefilter("error", ticketing.TicketWarning)
-        stored = broker.lock(key)
-        with broker.lock(key):
+        stored = broker.hold(key)
+        with broker.hold(key):
             pass
-        broker.lock(key)(lambda ticket: None)
+        broker.hold(key)(lambda ticket: None)
         del stored
 
 
@@ -48,7 +40,7 @@ def test_block_result_survives_an_unconfirmed_release(
 ) -> None:
     with ticketing.TicketBroker(proxy.address) as broker:
 
-        @broker.lock(key, lease=20)
+        @broker.hold(key, lease=20)
         def sell(ticket: ticketing.Ticket) -> str:
             proxy.close()
             return "sold"
@@ -57,7 +49,7 @@ def test_block_result_survives_an_unconfirmed_release(
     eventually(lambda: key in caplog.text)
 
 
-@pytest.mark.parametrize("form", ["lock", "campaign", "ticket"])
+@pytest.mark.parametrize("form", ["fixed", "campaign", "ticket"])
 @pytest.mark.parametrize("fails", [False, True])
 async def test_loss_fails_a_block_but_does_not_replace_its_exception(
     broker: ticketing.TicketBroker, form: str, fails: bool, caplog: pytest.LogCaptureFixture
@@ -84,7 +76,7 @@ class Reports:
 
     def __init__(self, broker: ticketing.TicketBroker, key: str) -> None:
         self.name = "reports"
-        self.write = broker.lock(key)(self._write)
+        self.write = broker.hold(key)(self._write)
 
     def _write(self, ticket: ticketing.Ticket, title: str) -> tuple[str, str, int]:
         return self.name, title, ticket.token
@@ -95,11 +87,11 @@ def test_decorated_methods(broker: ticketing.TicketBroker, key: str) -> None:
         name = "own"
 
         @staticmethod
-        @broker.lock(key)
+        @broker.hold(key)
         def static_method(ticket: ticketing.Ticket, title: str) -> tuple[str, bool]:
             return title, ticket.remaining() > 0
 
-        @broker.lock(key)
+        @broker.hold(key)
         def ticket_first(ticket: Any, self: Any, title: str) -> tuple[str, str, bool]:
             return self.name, title, ticket.remaining() > 0
 
@@ -109,11 +101,11 @@ def test_decorated_methods(broker: ticketing.TicketBroker, key: str) -> None:
     assert Reports(broker, key).write("Sales")[:2] == ("reports", "Sales")
     for kind in (classmethod, staticmethod):
         with pytest.raises(TypeError, match=f"below @{kind.__name__}"):
-            broker.lock(key)(kind(lambda ticket: None))  # type: ignore[arg-type]
+            broker.hold(key)(kind(lambda ticket: None))  # type: ignore[arg-type]
 
 
 async def test_decorator_hides_the_ticket_parameter(broker: ticketing.TicketBroker, key: str) -> None:
-    @broker.lock(key)
+    @broker.hold(key)
     async def report(ticket: ticketing.Ticket, title: str, *, pages: int = 1) -> str:
         """Writes a report."""
         return title * pages
@@ -124,7 +116,7 @@ async def test_decorator_hides_the_ticket_parameter(broker: ticketing.TicketBrok
     assert (report.__name__, report.__doc__) == ("report", "Writes a report.")
     assert await report("ab", pages=2) == "abab"
     # This callable has no introspectable signature.
-    untyped: Callable[[], Any] = broker.lock(key)(type)
+    untyped: Callable[[], Any] = broker.hold(key)(type)
     with pytest.warns(ticketing.TicketWarning):
         assert untyped() is ticketing.Ticket
 
@@ -133,12 +125,12 @@ def test_fastapi_endpoint(broker: ticketing.TicketBroker, key: str) -> None:
     app = fastapi.FastAPI()
 
     @app.post("/report")
-    @broker.lock(key)
+    @broker.hold(key)
     async def report(ticket: ticketing.Ticket, title: str, pages: int = 1) -> str:
         return f"{title} {pages + 1} {ticket.remaining() > 0}"
 
     @app.post("/plain/{title}")
-    @broker.lock(key)
+    @broker.hold(key)
     def plain(ticket: ticketing.Ticket, title: str) -> str:
         return f"{title} {ticket.remaining() > 0}"
 
@@ -154,7 +146,7 @@ def test_flask_view_and_click_command(broker: ticketing.TicketBroker, key: str) 
     app = flask.Flask(__name__)
 
     @app.post("/report/<title>")
-    @broker.lock(key)
+    @broker.hold(key)
     def report(ticket: ticketing.Ticket, title: str) -> str:
         return f"{title} {ticket.remaining() > 0}"
 
@@ -162,7 +154,7 @@ def test_flask_view_and_click_command(broker: ticketing.TicketBroker, key: str) 
 
     @click.command()
     @click.argument("title")
-    @broker.lock(key)
+    @broker.hold(key)
     def command(ticket: ticketing.Ticket, title: str) -> None:
         click.echo(f"{title} {ticket.remaining() > 0}")
 
@@ -171,12 +163,12 @@ def test_flask_view_and_click_command(broker: ticketing.TicketBroker, key: str) 
 
 async def test_blocking_with_in_a_coroutine_warns(broker: ticketing.TicketBroker, key: str) -> None:
     with pytest.warns(ticketing.TicketWarning, match="use `async with`") as caught:
-        with broker.lock(key):
+        with broker.hold(key):
             pass
     assert caught[0].filename == __file__
     with warnings.catch_warnings():
         warnings.simplefilter("error")
-        async with broker.lock(key):
+        async with broker.hold(key):
             pass
 
 
@@ -206,7 +198,7 @@ UNAWAITED: dict[str, Callable[[ticketing.TicketBroker], Any]] = {
     "try_acquire": lambda broker: broker.try_acquire("k"),
     "acquire_all": lambda broker: broker.acquire_all(["k"]),
     "hold.acquire": lambda broker: broker.hold("k").acquire(),
-    "lock.acquire": lambda broker: broker.lock(["k"]).acquire(),
+    "holds.acquire": lambda broker: broker.hold(["k"]).acquire(),
     "adopt": lambda broker: broker.adopt({}),
     "verify": lambda _: ticketing.TicketIndeterminate("unknown").verify(),
 }
@@ -242,7 +234,7 @@ async def test_unretrieved_error_of_a_collected_task_is_reported(broker: ticketi
 
 
 def test_truth_test_of_a_block_raises(broker: ticketing.TicketBroker) -> None:
-    for block in broker.hold("k"), broker.lock(["k"], wait=0), broker.campaign("k", "a"), broker.try_hold("k"):
+    for block in broker.hold("k"), broker.hold(["k"], wait=0), broker.campaign("k", "a"), broker.try_hold("k"):
         with pytest.raises(TypeError, match="alone acquires nothing: use `with broker"):
             bool(block)
 

@@ -99,10 +99,10 @@ async def test_block_is_cancelled_when_any_lock_is_lost(broker: ticketing.Ticket
             raise
 
     async def block() -> None:
-        async with broker.lock(keys, lease=LEASE, keep=HOUR) as held:
+        async with broker.hold(keys, lease=LEASE, keep=HOUR) as held:
             await work(held)
 
-    for attempt in (block, broker.lock(keys, lease=LEASE, keep=HOUR)(work)):
+    for attempt in (block, broker.hold(keys, lease=LEASE, keep=HOUR)(work)):
         with pytest.raises(ticketing.TicketNotHeld, match="its block was cancelled") as error:
             await attempt()
         assert [name for name in keys if name in str(error.value)] == [keys[1]] == [error.value.key]
@@ -121,7 +121,7 @@ def test_async_and_blocking_blocks_exclude_each_other(broker: ticketing.TicketBr
 
     async def in_loop(requested: list[str]) -> None:
         for _ in range(20):
-            async with broker.lock(requested, wait=60, keep=HOUR):
+            async with broker.hold(requested, wait=60, keep=HOUR):
                 use()
 
     def work(number: int) -> None:
@@ -130,7 +130,7 @@ def test_async_and_blocking_blocks_exclude_each_other(broker: ticketing.TicketBr
             asyncio.run(in_loop(requested))
             return
         for _ in range(20):
-            with broker.lock(requested, wait=60, keep=HOUR):
+            with broker.hold(requested, wait=60, keep=HOUR):
                 use()
 
     join(on_threads(4, work))
@@ -139,19 +139,19 @@ def test_async_and_blocking_blocks_exclude_each_other(broker: ticketing.TicketBr
 async def test_exception_in_a_block_releases_all_locks(broker: ticketing.TicketBroker, key: str) -> None:
     keys = names(key, 3)
     with pytest.raises(KeyError):
-        async with broker.lock(keys, keep=HOUR):
+        async with broker.hold(keys, keep=HOUR):
             raise KeyError("mine")
     assert all(is_free(broker, name) for name in keys)
 
     def block() -> None:
-        with broker.lock(keys):
+        with broker.hold(keys):
             raise KeyError("mine")
 
     with pytest.raises(KeyError):
         await asyncio.to_thread(block)
     assert all(is_free(broker, name) for name in keys)
     with pytest.raises(ticketing.TicketNotHeld) as caught:
-        async with broker.lock(keys) as held:
+        async with broker.hold(keys) as held:
             await broker.release(keys[0], held.tokens[keys[0]])
     assert caught.value.key == keys[0]
 
@@ -160,15 +160,15 @@ async def test_invalid_multi_key_locks_are_rejected(broker: ticketing.TicketBrok
     untyped: Any = broker
     for keys in ([], [key, ""]):
         with pytest.raises(ticketing.TicketInvalidInput):
-            async with broker.lock(keys):
+            async with broker.hold(keys):
                 pytest.fail("ran without the locks")
     for wrong in ([key, 1], b"ab", None, 7):
         with pytest.raises(TypeError, match="key must be a string, not"):
-            async with untyped.lock(wrong):
+            async with untyped.hold(wrong):
                 pytest.fail("ran without the locks")
     with pytest.raises(ticketing.TicketInvalidInput, match="invalid keep"):
-        broker.lock([key, "another"], keep=-1)
-    one = broker.lock([key, "another"])
+        broker.hold([key, "another"], keep=-1)
+    one = broker.hold([key, "another"])
     async with one:
         with pytest.raises(RuntimeError, match="in use"):
             async with one:
@@ -176,18 +176,18 @@ async def test_invalid_multi_key_locks_are_rejected(broker: ticketing.TicketBrok
 
 
 def test_string_is_one_key_and_other_iterables_are_several(broker: ticketing.TicketBroker, key: str) -> None:
-    with broker.lock(key) as ticket:
+    with broker.hold(key) as ticket:
         assert ticket.key == key
     keys = names(key, 2)
 
-    @broker.lock(name for name in keys)
+    @broker.hold(name for name in keys)
     def tokens(held: ticketing.Tickets) -> dict[str, int]:
         return held.tokens
 
     for _ in range(2):
         assert list(tokens()) == sorted(keys)
     with pytest.warns(ticketing.TicketWarning, match="'a', 'b'"):
-        broker.lock(("a", "b"))
+        broker.hold(("a", "b"))
 
 
 def test_forked_child_cannot_release_the_locks(server: Server, key: str) -> None:

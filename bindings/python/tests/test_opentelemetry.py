@@ -60,13 +60,13 @@ def test_every_kind_of_acquire_has_a_span_under_its_caller(broker: TicketBroker)
         pass
 
     async def use_async() -> None:
-        async with broker.lock("async"), await asyncio.create_task(broker.acquire("task")):
+        async with broker.hold("async"), await asyncio.create_task(broker.acquire("task")):
             pass
 
-    decorated = broker.lock("decorated")(body)
+    decorated = broker.hold("decorated")(body)
     sdk = Sdk(broker)
     with sdk.traces.get_tracer("test").start_as_current_span("request") as parent:
-        with broker.acquire_sync("plain") as ticket, broker.lock("read", shared=True), broker.lock(["a", "b"]):
+        with broker.acquire_sync("plain") as ticket, broker.hold("read", shared=True), broker.hold(["a", "b"]):
             decorated()
         with broker.campaign("leader", "me"):
             asyncio.run(use_async())

@@ -24,7 +24,7 @@ LOCK_COUNT = 500
 
 
 def test_renew_sync_accepts_a_timedelta(broker: ticketing.TicketBroker, key: str) -> None:
-    with broker.lock(key, lease=10) as ticket:
+    with broker.hold(key, lease=10) as ticket:
         ticket.renew_sync(datetime.timedelta(minutes=4))
         assert ticket.remaining() > 10
 
@@ -41,7 +41,7 @@ async def test_invalid_renew_and_keep_calls_are_rejected(server: Server, key: st
         with pytest.raises(ticketing.TicketInvalidInput, match="invalid up_to"):
             ticket.keep(up_to)
         with pytest.raises(ticketing.TicketInvalidInput, match="invalid keep"):
-            broker.lock(key, keep=up_to)
+            broker.hold(key, keep=up_to)
     untyped: Any = ticket
     for value in ("60", None, True, b"1"):
         with pytest.raises(TypeError, match="lease must be seconds"):
@@ -49,7 +49,7 @@ async def test_invalid_renew_and_keep_calls_are_rejected(server: Server, key: st
         with pytest.raises(TypeError, match="up_to must be seconds"):
             untyped.keep(value)
     with pytest.raises(TypeError, match="keep must be seconds"):
-        broker.lock(key, keep="60")  # type: ignore[call-overload]
+        broker.hold(key, keep="60")  # type: ignore[call-overload]
     for on_lost in ("stop", eventually_async):
         with pytest.raises(TypeError, match="on_lost must be a synchronous callable"):
             untyped.keep(HOUR, on_lost)
@@ -85,20 +85,20 @@ def test_block_is_not_entered_if_renewal_is_disabled(key: str, keys: int) -> Non
     with ticketing.connect(server.address) as broker:
 
         async def in_task() -> None:
-            async with broker.lock(target, keep=HOUR):
+            async with broker.hold(target, keep=HOUR):
                 pytest.fail("entered the block")
 
         def in_thread() -> None:
-            with broker.lock(target, keep=HOUR):
+            with broker.hold(target, keep=HOUR):
                 pytest.fail("entered the block")
 
-        decorated = broker.lock(target, keep=HOUR)(lambda _ticket: pytest.fail("entered the block"))
+        decorated = broker.hold(target, keep=HOUR)(lambda _ticket: pytest.fail("entered the block"))
         for attempt in (lambda: asyncio.run(in_task()), in_thread, decorated):
             with pytest.raises(ticketing.TicketUnsupported, match="does not support lease renewal"):
                 attempt()
             eventually(lambda: server.held() == 0)
         # No renewal is needed if `keep` does not exceed the lease.
-        with broker.lock(target, lease=10, keep=10) as held:
+        with broker.hold(target, lease=10, keep=10) as held:
             assert not held.kept.is_lost()
     server.stop()
 
@@ -108,7 +108,7 @@ async def test_auto_renewal_continues_while_the_loop_is_blocked(
 ) -> None:
     ticket = await broker.acquire(key, lease=LEASE)
     kept = ticket.keep(HOUR, on_lost=lambda: pytest.fail("unexpected on_lost call"))
-    async with broker.lock(f"{key}:block", lease=LEASE, keep=HOUR) as other:
+    async with broker.hold(f"{key}:block", lease=LEASE, keep=HOUR) as other:
         # `PyDLL` holds the GIL during the call, so no Python thread can run.
         ctypes.PyDLL(None).sleep(LEASE + 1)
         assert ticket.remaining() > 0 and other.remaining() > 0
@@ -190,7 +190,7 @@ async def test_close_reports_auto_renewed_locks_as_lost(server: Server, key: str
 
 
 async def sleep_with_lock(broker: ticketing.TicketBroker, key: str, inside: asyncio.Event) -> None:
-    async with broker.lock(key, keep=HOUR):
+    async with broker.hold(key, keep=HOUR):
         inside.set()
         await asyncio.sleep(TIMEOUT)
 
@@ -246,10 +246,10 @@ async def test_block_is_cancelled_when_its_lock_is_lost(broker: ticketing.Ticket
             notified.append("cancelled")
             raise
 
-    for attempt in (work, broker.lock(key, lease=LEASE, keep=HOUR)(work)):
+    for attempt in (work, broker.hold(key, lease=LEASE, keep=HOUR)(work)):
         with pytest.raises(ticketing.TicketNotHeld, match="its block was cancelled: .* no longer held") as error:
             if attempt is work:
-                async with broker.lock(key, lease=LEASE, keep=HOUR) as ticket:
+                async with broker.hold(key, lease=LEASE, keep=HOUR) as ticket:
                     await work(ticket)
             else:
                 await attempt()  # type: ignore[call-arg]
@@ -266,7 +266,7 @@ async def test_block_is_cancelled_when_its_lock_is_lost(broker: ticketing.Ticket
 
 async def test_external_cancellation_of_a_block_propagates(broker: ticketing.TicketBroker, key: str) -> None:
     async def work(is_lost: bool) -> None:
-        async with broker.lock(key, lease=LEASE, keep=HOUR) as ticket:
+        async with broker.hold(key, lease=LEASE, keep=HOUR) as ticket:
             if is_lost:
                 await broker.release(key, ticket.token)
             try:
@@ -284,26 +284,26 @@ async def test_external_cancellation_of_a_block_propagates(broker: ticketing.Tic
 async def test_auto_renewed_block_returns_or_raises_normally(
     broker: ticketing.TicketBroker, key: str, caplog: pytest.LogCaptureFixture
 ) -> None:
-    @broker.lock(key, lease=LEASE, keep=HOUR)
+    @broker.hold(key, lease=LEASE, keep=HOUR)
     async def sell(ticket: ticketing.Ticket) -> str:
         await asyncio.sleep(LEASE + 1)
         return f"sold {ticket.remaining() > 0}"
 
     assert await sell() == "sold True"
     with pytest.raises(KeyError):
-        async with broker.lock(key, keep=HOUR):
+        async with broker.hold(key, keep=HOUR):
             raise KeyError("mine")
     await asyncio.sleep(0.1)
     assert caplog.records == [] and await asyncio.to_thread(is_free, broker, key)
 
 
 def test_blocking_block_can_poll_for_the_loss(broker: ticketing.TicketBroker, key: str) -> None:
-    @broker.lock(key, lease=LEASE, keep=HOUR)
+    @broker.hold(key, lease=LEASE, keep=HOUR)
     def sell(ticket: ticketing.Ticket) -> bool:
         return ticket.kept.lost_sync(LEASE + 1) or ticket.remaining() == 0
 
     assert not sell()
-    with pytest.raises(ticketing.TicketNotHeld), broker.lock(key, lease=LEASE, keep=HOUR) as ticket:
+    with pytest.raises(ticketing.TicketNotHeld), broker.hold(key, lease=LEASE, keep=HOUR) as ticket:
         broker.release_sync(key, ticket.token)
         eventually(ticket.kept.is_lost)
 

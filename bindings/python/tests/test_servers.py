@@ -18,7 +18,7 @@ import os, time, ticketing
 broker = ticketing.connect(os.environ["SERVER"])
 loader = os.getpid()
 
-@broker.lock("page", wait=60)
+@broker.hold("page", wait=60)
 def application(ticket, environ, start_response):
     time.sleep(0.01)
     body = f"{'own' if os.getpid() == loader else 'forked'} {ticket.token}"
@@ -33,7 +33,7 @@ class Page:
                 await send({"type": "lifespan.startup.complete"})
             await send({"type": "lifespan.shutdown.complete"})
             return
-        async with broker.lock("page", wait=60) as ticket:
+        async with broker.hold("page", wait=60) as ticket:
             body = f"own {ticket.token}".encode()
         await send({"type": "http.response.start", "status": 200, "headers": [(b"content-length", b"%d" % len(body))]})
         await send({"type": "http.response.body", "body": body})
@@ -114,7 +114,7 @@ app.conf.update(broker_transport_options=directories, broker_connection_retry_on
 broker = ticketing.connect(os.environ["SERVER"])
 
 @app.task
-@broker.lock("work", wait=60)
+@broker.hold("work", wait=60)
 def work(ticket, number):
     time.sleep(0.01)
     pathlib.Path("done", str(ticket.token)).touch()

@@ -22,18 +22,18 @@ async def test_every_form_passes_the_limit(
         return limit_of(ticket)
 
     def blocking_forms() -> None:
-        for start in (broker.acquire_sync, broker.try_acquire_sync, broker.lock):
+        for start in (broker.acquire_sync, broker.try_acquire_sync, broker.hold):
             with start(key, **options) as ticket:
                 assert limit_of(ticket) == limit
-        assert broker.lock(key, **options)(limit_of)() == limit
+        assert broker.hold(key, **options)(limit_of)() == limit
 
     await asyncio.to_thread(blocking_forms)
     for acquire in (broker.acquire, broker.try_acquire):
         async with await acquire(key, **options) as ticket:
             assert limit_of(ticket) == limit
-    async with broker.lock(key, keep=3600, **options) as ticket:
+    async with broker.hold(key, keep=3600, **options) as ticket:
         assert limit_of(ticket) == limit
-    assert await broker.lock(key, **options)(limit_of_async)() == limit
+    assert await broker.hold(key, **options)(limit_of_async)() == limit
 
 
 async def test_decorated_function_runs_concurrently_up_to_the_limit(
@@ -42,7 +42,7 @@ async def test_decorated_function_runs_concurrently_up_to_the_limit(
     slots: list[int] = []
     may_finish = asyncio.Event()
 
-    @broker.lock(key, wait=datetime.timedelta(hours=24), limit=2)
+    @broker.hold(key, wait=datetime.timedelta(hours=24), limit=2)
     async def work(ticket: ticketing.Ticket) -> None:
         slots.append(ticket.slot)
         await may_finish.wait()
@@ -56,7 +56,7 @@ async def test_decorated_function_runs_concurrently_up_to_the_limit(
 
 
 async def test_set_limit_needs_a_started_acquire(broker: ticketing.TicketBroker, server: Server, key: str) -> None:
-    async with broker.lock(key):
+    async with broker.hold(key):
         acquire = broker.acquire(key, limit=2)
         with pytest.raises(ticketing.TicketInvalidInput, match="has not started"):
             await acquire.set_limit(3)
@@ -70,5 +70,5 @@ async def test_set_limit_needs_a_started_acquire(broker: ticketing.TicketBroker,
 
 @pytest.mark.parametrize("options", [{"shared": True}, {"limit": 2}])
 def test_multi_lock_cannot_be_shared(broker: ticketing.TicketBroker, options: dict[str, Any]) -> None:
-    with pytest.raises(ticketing.TicketInvalidInput, match="exclusive"), broker.lock(["a", "b"], **options):
+    with pytest.raises(ticketing.TicketInvalidInput, match="exclusive"), broker.hold(["a", "b"], **options):
         pytest.fail("entered the block")

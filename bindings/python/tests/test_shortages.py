@@ -100,9 +100,9 @@ SCRIPTS = {
             await broker.wait_ready()
             del sys.modules["anyio"]
             with rejected(no_descriptors):
-                async with broker.lock("k"):
+                async with broker.hold("k"):
                     pass
-            async with broker.lock("k"):
+            async with broker.hold("k"):
                 pass
         asyncio.run(main())
     """,

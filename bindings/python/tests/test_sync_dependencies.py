@@ -192,7 +192,7 @@ def test_first_dependency_outlasts_its_handler_if_its_job_creates_the_client(ser
         def dependency():
             global broker
             broker = ticketing.connect("{server.address}")
-            with broker.lock("k", lease={LEASE}):
+            with broker.hold("k", lease={LEASE}, keep=0):
                 yield
 
         async def request():
@@ -219,7 +219,7 @@ def test_first_dependency_outlasts_its_handler_if_its_job_creates_the_client(ser
 
 async def test_closed_generator_ignores_an_earlier_job(broker: ticketing.TicketBroker, worker: Worker) -> None:
     def generator() -> Generator[None]:
-        with block_of(broker, "lock"):
+        with block_of(broker, "fixed"):
             yield
 
     def start_and_close() -> None:
@@ -236,7 +236,7 @@ async def test_closed_generator_ignores_an_earlier_job(broker: ticketing.TicketB
 async def test_waiters_in_sync_dependencies_do_not_starve_the_holder(broker: ticketing.TicketBroker) -> None:
     @contextlib.contextmanager
     def dependency(key: str) -> Iterator[None]:
-        with broker.lock(key, wait=10):
+        with broker.hold(key, wait=10):
             yield
 
     async def request(*keys: str) -> None:
@@ -268,7 +268,7 @@ async def test_dependency_of_a_request_that_timed_out_while_waiting_is_released(
 
     monkeypatch.setattr("ticketing._workers.COLLECTION_DELAYS_SECS", (0.05, 0.2, 1, 4))
     with no_automatic_collection():
-        async with broker.lock("k", lease=LEASE):
+        async with broker.hold("k", lease=LEASE, keep=0):
             task = asyncio.create_task(request())
             await eventually_async(lambda: server.waiting() == 1)
             task.cancel()
@@ -280,7 +280,7 @@ async def test_cancelled_requests_share_their_collections(
     broker: ticketing.TicketBroker, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def request(key: str) -> None:
-        entered.append(await run_in_threadpool(stack.enter_context, broker.lock(key, lease=LEASE)))
+        entered.append(await run_in_threadpool(stack.enter_context, broker.hold(key, lease=LEASE, keep=0)))
         await asyncio.Event().wait()
 
     entered: list[object] = []
@@ -327,7 +327,7 @@ def test_forked_child_ignores_the_dependency_and_job_of_its_parent(server: Serve
         broker = ticketing.connect(sys.argv[1])
 
         def dependency(key):
-            with broker.lock(key, lease=250):
+            with broker.hold(key, lease=250):
                 yield
 
         def child():

@@ -169,7 +169,7 @@ import pytest, ticketing
 
 @pytest.fixture(scope="module")
 def leader(ticketing_server):
-    with ticketing.connect(ticketing_server.address) as broker, broker.lock("leader"):
+    with ticketing.connect(ticketing_server.address) as broker, broker.hold("leader"):
         yield
 
 @pytest.mark.parametrize("attempt", range(2))
@@ -219,7 +219,7 @@ def test_in_process_server_grants_locks_until_stopped() -> None:
                 broker.try_acquire_sync("seat:12")
             other_broker.try_acquire_sync("seat:12").release_sync()
             # Leases expire as on any other server.
-            with broker.lock("seat:12") as ticket:
+            with broker.hold("seat:12") as ticket:
                 assert ticket.token > grant.token
     assert not is_listening(one.address) and not is_listening(other.address)
     one.stop()
@@ -258,7 +258,7 @@ def test_modules():
 def test_server_takes_flags_and_ignores_the_environment(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("TICKETING_CLIENT_SECRET", "secret of another server")
     with Server("--max-held", "1") as server, ticketing.connect(server.address) as broker:
-        with broker.lock("a"), pytest.raises(ticketing.TicketBusy):
+        with broker.hold("a"), pytest.raises(ticketing.TicketBusy):
             broker.acquire_sync("b")
     assert not is_listening(server.address)
     server.stop()

@@ -168,7 +168,7 @@ BLOCKED_AT_EXIT = """
 def test_interpreter_exits_while_threads_wait(server: Server, broker: ticketing.TicketBroker) -> None:
     for _ in range(5):
         # Hold the lock until the script exits: a thread that acquired it would warn about a discarded ticket.
-        with broker.lock("exit", lease=250):
+        with broker.hold("exit", lease=250):
             assert stdout_of(python(BLOCKED_AT_EXIT, server.address)) == "done\n"
 
 
@@ -228,7 +228,7 @@ def test_close_from_another_thread_fails_pending_acquires(
     server: Server, broker: ticketing.TicketBroker, key: str
 ) -> None:
     closed = ticketing.connect(server.address)
-    with broker.lock(key, lease=250):
+    with broker.hold(key, lease=250):
         waiting = on_threads(8, lambda _: closed.acquire_sync(key, wait=250))
         eventually(lambda: server.waiting() == 8)
         closed.close_sync()

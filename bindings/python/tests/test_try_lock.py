@@ -1,4 +1,4 @@
-"""`try_lock` skips on contention for its own lock, and on nothing else."""
+"""`try_hold` skips on contention for its own lock, and on nothing else."""
 
 import asyncio
 import inspect
@@ -10,8 +10,8 @@ from ticketing import SKIPPED, Ticket, TicketBroker
 
 
 def test_block_reports_a_skip(broker: TicketBroker, key: str) -> None:
-    with broker.try_lock(key) as first:
-        with broker.try_lock(key) as second:
+    with broker.try_hold(key) as first:
+        with broker.try_hold(key) as second:
             assert second.skipped and not second
             with pytest.raises(ticketing.TicketNotHeld, match="check `skipped`"):
                 _ = second.ticket
@@ -20,18 +20,18 @@ def test_block_reports_a_skip(broker: TicketBroker, key: str) -> None:
 
 
 def test_function_is_skipped_but_a_nested_timeout_is_raised(broker: TicketBroker, key: str) -> None:
-    @broker.try_lock(key)
+    @broker.try_hold(key)
     def job(ticket: Ticket, nested: str) -> str:
-        with broker.lock(nested, wait=0):
+        with broker.hold(nested, wait=0):
             return ticket.key
 
     assert list(inspect.signature(job).parameters) == ["nested"]
     assert job("other") == key
-    with broker.lock(key):
+    with broker.hold(key):
         assert job("other") is SKIPPED
     with pytest.raises(ticketing.TicketTimeout):
         job(key)
-    with pytest.raises(ticketing.TicketTimeout), broker.try_lock(key):
+    with pytest.raises(ticketing.TicketTimeout), broker.try_hold(key):
         broker.try_acquire_sync(key)
     broker.close_sync()
     with pytest.raises(ticketing.TicketClosed):
@@ -39,12 +39,12 @@ def test_function_is_skipped_but_a_nested_timeout_is_raised(broker: TicketBroker
 
 
 async def test_async_block_and_function(broker: TicketBroker, key: str) -> None:
-    @broker.try_lock(key, keep=60)
+    @broker.try_hold(key, keep=60)
     async def job(ticket: Ticket, nested: str) -> str:
-        async with broker.lock(nested, wait=0):
+        async with broker.hold(nested, wait=0):
             return ticket.key
 
-    async with broker.try_lock(key) as first, broker.try_lock(key) as second:
+    async with broker.try_hold(key) as first, broker.try_hold(key) as second:
         assert first and not second
         assert await job("other") is SKIPPED
     assert await job("other") == key
@@ -52,18 +52,17 @@ async def test_async_block_and_function(broker: TicketBroker, key: str) -> None:
         await job(key)
 
 
-@pytest.mark.parametrize("name", ["try_hold", "try_lock"])
 @pytest.mark.parametrize("is_held", [False, True])
-async def test_unchecked_attempt_raises(broker: TicketBroker, key: str, name: str, is_held: bool) -> None:
+async def test_unchecked_attempt_raises(broker: TicketBroker, key: str, is_held: bool) -> None:
     def block() -> None:
-        with getattr(broker, name)(key):
+        with broker.try_hold(key):
             pass
 
     async with broker.hold(key if is_held else "other"):
-        with pytest.raises(TypeError, match=f"{name}.* also runs without the lock"):
+        with pytest.raises(TypeError, match="try_hold.* also runs without the lock"):
             await asyncio.to_thread(block)
         with pytest.raises(TypeError, match="check `attempt.skipped`"):
-            async with getattr(broker, name)(key):
+            async with broker.try_hold(key):
                 pass
     assert is_free(broker, key)
 
@@ -79,14 +78,16 @@ def test_short_circuited_check_names_the_remedy(broker: TicketBroker, key: str) 
 
 
 def test_misuse_is_reported(broker: TicketBroker, key: str) -> None:
-    with pytest.warns(ticketing.TicketWarning, match="never acquired"):
-        broker.try_lock(key)
-    lock = broker.try_lock(key)
+    with pytest.warns(ticketing.TicketWarning, match=r"never acquired.*broker\.try_hold\("):
+        broker.try_hold(key)
+    lock = broker.try_hold(key)
     with pytest.raises(TypeError, match="as attempt"):
         bool(lock)
-    with broker.lock(key), lock as attempt:
+    with broker.hold(key), lock as attempt:
         assert attempt.skipped
         with pytest.raises(RuntimeError, match="already in use"), lock:
             pass
     with pytest.raises(ticketing.TicketInvalidInput, match="lease"):
-        broker.try_lock(key, lease=251)
+        broker.try_hold(key, lease=251)
+    with pytest.raises(TypeError, match="wait"):
+        broker.try_hold(key, wait=None)  # type: ignore[call-overload]

@@ -58,7 +58,7 @@ async def test_foreign_driver(broker, key, wait):
 
     async def cycles():
         for _ in range(5):
-            async with broker.lock(key) as ticket:
+            async with broker.hold(key) as ticket:
                 tokens.append(ticket.token)
 
     async def drive():
@@ -79,13 +79,13 @@ async def test_task_keeps_its_context_and_cancellation_message(broker, key, is_d
 
     async def wait(number):
         variable.set(number)
-        async with broker.lock(f"{key}:{number}"):
+        async with broker.hold(f"{key}:{number}"):
             is_waiting.release()
             with pytest.raises(asyncio.CancelledError) as cancelled:
                 await broker.acquire(key, wait=200)
         return variable.get(), cancelled.value.args
 
-    async with broker.lock(key):
+    async with broker.hold(key):
         tasks = [asyncio.create_task(wait(number)) for number in range(5)]
         for _ in tasks:
             await is_waiting.acquire()
@@ -102,7 +102,7 @@ async def test_waiters_do_not_accumulate_without_garbage_collection(broker, key)
     try:
         before = count()
         for _ in range(100):
-            async with broker.lock(key, keep=60):
+            async with broker.hold(key, keep=60):
                 pass
         assert count() < before + 20
     finally:
@@ -116,7 +116,7 @@ def test_signal_handler_strands_no_task(server, key, action):
     modules = "ticketing._calls", "ticketing._loop", "ticketing._mailbox"
 
     async def cycle():
-        async with broker.lock(f"{key}:{point}"):
+        async with broker.hold(f"{key}:{point}"):
             pass
 
     def handler(frame, event, _):
@@ -178,7 +178,7 @@ def test_child_does_not_collect_the_tasks_of_its_parent(server, key, state):
         broker, is_ready = ticketing.connect(address), asyncio.Event()
 
         async def hold(is_ready):
-            async with broker.lock(key, keep=100 if state == "holding" else None):
+            async with broker.hold(key, keep=100 if state == "holding" else None):
                 is_ready.set()
                 await (asyncio.sleep(100) if state == "holding" else broker.acquire(key))
 
@@ -204,7 +204,7 @@ def test_another_loop_receives_its_own_completions(server, key, place):
         broker = ticketing.connect(address)
 
         async def cycle(name):
-            async with broker.lock(key + name):
+            async with broker.hold(key + name):
                 print(name, flush=True)
 
         def in_thread():

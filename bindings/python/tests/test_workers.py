@@ -48,10 +48,10 @@ async def test_indirect_worker_is_tracked(broker: ticketing.TicketBroker, worker
         elif how == "own executor":
             await asyncio.get_running_loop().run_in_executor(concurrent.futures.ThreadPoolExecutor(), worker)
         else:
-            async with broker.lock("inner"):
+            async with broker.hold("inner"):
                 await asyncio.to_thread(worker)
 
-    await cancel_block(block_of(broker, "lock"), body, worker.started.is_set)
+    await cancel_block(block_of(broker, "fixed"), body, worker.started.is_set)
     assert_held_until_finished(broker, worker)
 
 
@@ -59,7 +59,7 @@ async def test_indirect_worker_is_tracked(broker: ticketing.TicketBroker, worker
 async def test_successful_block_outlasts_only_abandoned_workers(
     broker: ticketing.TicketBroker, worker: Worker, is_abandoned: bool
 ) -> None:
-    async with block_of(broker, "lock"):
+    async with block_of(broker, "fixed"):
         job = asyncio.get_running_loop().run_in_executor(None, worker)
         assert worker.started.wait(TIMEOUT)
         if is_abandoned:
@@ -121,7 +121,7 @@ async def test_blocks_that_exit_out_of_order_are_forgotten(broker: ticketing.Tic
             assert len(_workers._references(_workers._owners.get())) < 10
             await asyncio.to_thread(worker)
 
-    await cancel_block(block_of(broker, "lock"), overlap_blocks, worker.started.is_set)
+    await cancel_block(block_of(broker, "fixed"), overlap_blocks, worker.started.is_set)
     assert_held_until_finished(broker, worker)
 
 
@@ -142,13 +142,13 @@ def test_dns_lookup_does_not_hold_the_lock(
 
     monkeypatch.setattr(socket, "getaddrinfo", lambda *_: worker())
     with contextlib.closing(asyncio.new_event_loop()) as loop:
-        loop.run_until_complete(cancel_block(block_of(broker, "lock"), body, worker.started.is_set))
+        loop.run_until_complete(cancel_block(block_of(broker, "fixed"), body, worker.started.is_set))
     assert is_free(broker, "k")
 
 
 async def test_executors_return_and_raise_as_usual(broker: ticketing.TicketBroker) -> None:
     with concurrent.futures.ProcessPoolExecutor(1, multiprocessing.get_context("spawn")) as processes:
-        async with broker.lock("k"):
+        async with broker.hold("k"):
             for executor in (None, processes):
                 assert await asyncio.get_running_loop().run_in_executor(executor, int, "7") == 7
                 with pytest.raises(ValueError, match="seven"):
@@ -157,7 +157,7 @@ async def test_executors_return_and_raise_as_usual(broker: ticketing.TicketBroke
 
 def test_worker_is_renewed_after_its_loop_has_closed(broker: ticketing.TicketBroker, worker: Worker) -> None:
     with contextlib.closing(asyncio.new_event_loop()) as loop:
-        block = broker.lock("k", lease=3, keep=3600)
+        block = broker.hold("k", lease=3, keep=3600)
         loop.run_until_complete(cancel_block(block, lambda: asyncio.to_thread(worker), worker.started.is_set))
     gc.collect()
     with pytest.raises(ticketing.TicketTimeout):
@@ -209,7 +209,7 @@ def test_lock_outlasts_an_anyio_worker_after_a_lazy_import(server: Server, state
         {statement}
 
         async def hold():
-            async with broker.lock("k", lease={LEASE}):
+            async with broker.hold("k", lease={LEASE}, keep=0):
                 # The shield abandons the job, where AnyIO would defer the cancellation.
                 await asyncio.shield({run_sync}(lambda: started.set() or finish.wait({TIMEOUT})))
 
@@ -262,7 +262,7 @@ async def test_finished_job_is_freed_without_the_collector(broker: ticketing.Tic
 
     with no_automatic_collection():
         with concurrent.futures.ThreadPoolExecutor() as executor:
-            async with block_of(broker, "lock"):
+            async with block_of(broker, "fixed"):
                 awaited = asyncio.get_running_loop().run_in_executor(executor, job)
                 worker.finish.set()
                 result = weakref.ref(await awaited)
@@ -278,7 +278,7 @@ async def test_finished_and_unstarted_anyio_jobs_do_not_hold_the_lock(broker: ti
         await anyio.to_thread.run_sync(int, limiter=limiter)
 
     async with (limiter := anyio.CapacityLimiter(1)):
-        await cancel_block(block_of(broker, "lock"), body, lambda: limiter.statistics().tasks_waiting == 1)
+        await cancel_block(block_of(broker, "fixed"), body, lambda: limiter.statistics().tasks_waiting == 1)
         assert is_free(broker, "k")
 
 
@@ -293,7 +293,7 @@ async def test_job_started_after_the_cancellation_holds_the_lock(broker: ticketi
         await asyncio.gather(asyncio.shield(child()), asyncio.get_running_loop().run_in_executor(executor, first))
 
     with concurrent.futures.ThreadPoolExecutor() as executor:
-        await cancel_block(block_of(broker, "lock"), body, first.started.is_set)
+        await cancel_block(block_of(broker, "fixed"), body, first.started.is_set)
         cancelled.set()
         await eventually_async(worker.started.is_set)
         first.finish.set()
@@ -315,7 +315,7 @@ async def test_delayed_release_logs_a_warning(
 
 async def test_sync_waiters_do_not_starve_an_async_holder(server: Server, broker: ticketing.TicketBroker) -> None:
     def wait_for_lock() -> None:
-        with broker.lock("k", wait=TIMEOUT):
+        with broker.hold("k", wait=TIMEOUT):
             pass
 
     async def wait_in_threads() -> None:

@@ -72,7 +72,7 @@ class ProgramsTest(unittest.TestCase):
         return cli
 
     def assert_no_overlap(self) -> None:
-        with ticketing.connect(self.server.address) as broker, broker.lock("k", wait=TIMEOUT_SECS):
+        with ticketing.connect(self.server.address) as broker, broker.hold("k", wait=TIMEOUT_SECS):
             self.file.unlink()
 
     def test_a_blocked_stderr_does_not_prevent_the_kill(self) -> None:

@@ -28,13 +28,13 @@ class WindowsTest(unittest.TestCase):
         self.addCleanup(self.broker.close_sync)
 
     def assert_released(self, key: str) -> None:
-        with self.broker.lock(key, wait=TIMEOUT_SECS):
+        with self.broker.hold(key, wait=TIMEOUT_SECS):
             pass
 
     def test_both_loops_work_and_leave_nothing_behind(self) -> None:
         async def main() -> None:
             async def hold() -> None:
-                async with self.broker.lock("k", wait=TIMEOUT_SECS):
+                async with self.broker.hold("k", wait=TIMEOUT_SECS):
                     await asyncio.sleep(0)
 
             await asyncio.gather(*(hold() for _ in range(100)))
@@ -53,7 +53,7 @@ class WindowsTest(unittest.TestCase):
 
     def test_asyncio_run_releases_the_locks_of_remaining_tasks(self) -> None:
         async def hold(is_held: asyncio.Event) -> None:
-            async with self.broker.lock("k", lease=250):
+            async with self.broker.hold("k", lease=250):
                 is_held.set()
                 await asyncio.Event().wait()
 
@@ -75,7 +75,7 @@ class WindowsTest(unittest.TestCase):
         elector = self.broker.elector("e", "v", lambda _: (is_leading.set(), timed_out.wait()))
         elector.start()
         self.assertTrue(is_leading.wait(TIMEOUT_SECS))
-        with self.broker.lock("k", lease=250), ticketing.connect(self.server.address) as other:
+        with self.broker.hold("k", lease=250), ticketing.connect(self.server.address) as other:
             for wait in (lambda: other.acquire_sync("k", wait=TIMEOUT_SECS), elector.stop_sync, timed_out.wait):
                 with self.subTest(wait.__name__):
                     with self.assertRaises(KeyboardInterrupt):
@@ -100,7 +100,7 @@ class WindowsTest(unittest.TestCase):
             secret = Path(directory, "秘密 1.txt")
             secret.write_text("0123456789abcdef0123456789abcdef\n")
             with Server("--client-secret-file", str(secret)) as server:
-                with ticketing.connect(server.address, secret_file=secret) as broker, broker.lock("k"):
+                with ticketing.connect(server.address, secret_file=secret) as broker, broker.hold("k"):
                     pass
 
     def test_the_test_server_exits_with_its_killed_parent(self) -> None:

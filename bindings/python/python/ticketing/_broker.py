@@ -353,76 +353,6 @@ class TicketBroker:
         handle = run_sync(self._client.acquire_all, to_keys(keys), options)
         return Tickets(handle, self._client)
 
-    @overload
-    def lock(  # type: ignore[overload-overlap]
-        self,
-        key: str | StringLike,
-        wait: Seconds | None = ...,
-        lease: Seconds | None = ...,
-        *,
-        shared: bool = ...,
-        limit: int | None = ...,
-        min_remaining: Seconds | None = ...,
-        hold_at_least: Seconds | None = ...,
-        resolve: bool = ...,
-        deadline: Seconds | None = ...,
-        keep: Seconds | None = ...,
-        stop: StopEvent | None = ...,
-    ) -> Lock: ...
-
-    @overload
-    def lock(
-        self,
-        key: Iterable[str | StringLike],
-        wait: Seconds | None = ...,
-        lease: Seconds | None = ...,
-        *,
-        min_remaining: Seconds | None = ...,
-        hold_at_least: Seconds | None = ...,
-        resolve: bool = ...,
-        deadline: Seconds | None = ...,
-        keep: Seconds | None = ...,
-        stop: StopEvent | None = ...,
-    ) -> Locks: ...
-
-    def lock(
-        self,
-        key: str | StringLike | Iterable[str | StringLike],
-        wait: Seconds | None = None,
-        lease: Seconds | None = None,
-        *,
-        shared: bool = False,
-        limit: int | None = None,
-        min_remaining: Seconds | None = None,
-        hold_at_least: Seconds | None = None,
-        resolve: bool = True,
-        deadline: Seconds | None = None,
-        keep: Seconds | None = None,
-        stop: StopEvent | None = None,
-    ) -> Lock | Locks:
-        """A second name for `hold`. Here, a `lease` without `keep` is a time limit, which means `keep=0`.
-
-        `resolve` has no effect, because a hold always resolves its acquire.
-        """
-        options = _lock_options(locals()) | {"lock": True}
-        return (Locks if is_key_list(key) else Lock)(self._client, key, options, stop)
-
-    def try_lock(
-        self,
-        key: str | StringLike,
-        *,
-        wait: Seconds = 0,
-        lease: Seconds | None = None,
-        shared: bool = False,
-        limit: int | None = None,
-        hold_at_least: Seconds | None = None,
-        keep: Seconds | None = None,
-        stop: StopEvent | None = None,
-    ) -> TryLock:
-        """A second name for `try_hold`. Here, a `lease` without `keep` is a time limit, which means `keep=0`."""
-        options = _try_hold_options(locals()) | {"lock": True}
-        return TryLock(SkippableLock(self._client, key, options, stop))
-
     def campaign(
         self,
         name: str | StringLike,
@@ -642,5 +572,4 @@ def _option_reader(method: Callable[..., object]) -> Callable[[Mapping[str, obje
 _acquire_options = _option_reader(TicketBroker.acquire)
 _campaign_options = _option_reader(TicketBroker.campaign)
 _hold_options = _option_reader(TicketBroker.hold)
-_lock_options = _option_reader(TicketBroker.lock)
 _try_hold_options = _option_reader(TicketBroker.try_hold)

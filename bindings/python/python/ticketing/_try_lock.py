@@ -101,14 +101,13 @@ class TryLock[H: Ticket | Tickets = Ticket]:
     ...             print("write with the token", attempt.ticket.token)
     """
 
-    __slots__ = ("_attempt", "_in_use", "_lock", "_name", "_origin")
+    __slots__ = ("_attempt", "_in_use", "_lock", "_origin")
 
     def __init__(self, lock: HoldBase[H]) -> None:
         # For `__del__`, if the validation fails.
         self._origin = None
         lock._validate()
         self._lock = lock
-        self._name = "try_hold" if "hold" in lock._options else "try_lock"
         self._origin = call_site()
         self._attempt: Attempt[H] | None = None
         #: Also held by a skipped block, whose exit would otherwise release the ticket of a concurrent one.
@@ -121,7 +120,7 @@ class TryLock[H: Ticket | Tickets = Ticket]:
     def __bool__(self) -> bool:
         self._origin = None
         remedy = "use `with broker.try_hold(…) as attempt:`, and test `attempt`"
-        raise TypeError(f"{self._name}() alone acquires nothing: {remedy}")
+        raise TypeError(f"try_hold() alone acquires nothing: {remedy}")
 
     def __enter__(self) -> Attempt[H]:
         with self._entering() as attempt:
@@ -151,7 +150,7 @@ class TryLock[H: Ticket | Tickets = Ticket]:
         keys = self._lock._keys
         attempt: Attempt[H] = Attempt([str(key) for key in keys] if self._lock._result_type is Tickets else str(keys))
         if not self._in_use.acquire(False):
-            raise RuntimeError(f"{self._name}({attempt._keys!r}) is already in use; call it again for a new one")
+            raise RuntimeError(f"try_hold({attempt._keys!r}) is already in use; call it again for a new one")
         try:
             with contextlib.suppress(_Contended):
                 yield attempt
@@ -168,7 +167,7 @@ class TryLock[H: Ticket | Tickets = Ticket]:
                 "add `as attempt`, and check `attempt.skipped` on every path; "
                 "in a condition with `and` or `or`, test the attempt first, as in `if attempt and enabled:`"
             )
-            raise TypeError(f"the block of {self._name}({attempt._keys!r}) also runs without the lock: {remedy}")
+            raise TypeError(f"the block of try_hold({attempt._keys!r}) also runs without the lock: {remedy}")
 
     @overload
     def __call__[**P, R](

@@ -29,10 +29,10 @@ Mode = Literal["wait", "retry", "skip"] | None
 def test_manual_example_retries_beyond_max_retries(server: Server, broker: TicketBroker, tmp_path: Path) -> None:
     with Project(tmp_path, server.address) as project:
         worker = project.start("-m", "celery", "-A", "tasks", "worker", "--concurrency=1", "--loglevel=INFO")
-        with broker.lock("exports:blocked", keep=600):
+        with broker.hold("exports:blocked", keep=600):
             project.run("import tasks; tasks.export.delay('blocked')")
             worker.find(r"(?s)(Retry in.*?){5}")
-            with broker.lock("account:7", keep=600):
+            with broker.hold("account:7", keep=600):
                 project.run("import tasks; tasks.settle.delay(account_id=7)")
                 worker.find(r"tasks.settle\S+ retry")
                 # The only worker process stays available for other keys.
@@ -262,7 +262,7 @@ def test_redelivery_is_skipped_if_it_never_started_or_the_holder_is_alive(
     def job() -> None:
         pass
 
-    with broker.lock("key"), Celery(broker="memory://") as app:
+    with broker.hold("key"), Celery(broker="memory://") as app:
         task = app.task(shared=False, acks_late=acks_late)(locked(broker, "key", on_contention="skip", lease=10)(job))
         app.control.purge()
         delivery = {"redelivered": True, "exchange": "", "routing_key": "celery"}
@@ -288,7 +288,7 @@ def test_retry_after_a_redelivery_is_not_skipped(broker: TicketBroker) -> None:
     with Celery(broker="memory://") as app:
         task = app.task(bind=True, shared=False, acks_late=True)(locked(broker, "key", on_contention="skip")(job))
         headers = deliver(0, {CONTENDED_HEADER: 1000}).retval.sig.options.get("headers") or {}
-        with broker.lock("key"):
+        with broker.hold("key"):
             assert deliver(1, headers).state == "RETRY"
 
 
@@ -435,7 +435,7 @@ def test_threads_of_a_terminated_task_do_not_outlive_the_lock(server: Server, br
         project.run("import tasks; tasks.mail.apply_async(task_id='mail')")
         eventually(lambda: bool(project.lines("sent")))
         project.start("-m", "celery", "-A", "tasks", "control", "terminate", "TERM", "mail")
-        with broker.lock("mail", wait=TIMEOUT):
+        with broker.hold("mail", wait=TIMEOUT):
             sent = project.lines("sent")
             project.run("import tasks; tasks.export.delay('acme')")
             worker.find("acme")
@@ -482,13 +482,13 @@ def test_key_accepts_an_iterable_scalar(broker: TicketBroker, value: object) -> 
 @pytest.mark.parametrize("mode", [None, "wait", "retry", "skip"])
 def test_direct_and_eager_calls(broker: TicketBroker, mode: Mode) -> None:
     def ship(task: Any, order: dict[str, str], nested: str = "other") -> str:
-        with broker.lock(nested, wait=0):
+        with broker.hold(nested, wait=0):
             return str(task.request.ticket.key)
 
     app, order, key = Celery(broker="memory://"), {"id": "a b"}, ticketing.key_for("order:a b")
     task = app.task(bind=True, shared=False)(locked(broker, "order:{order[id]}", wait=0, on_contention=mode)(ship))
     assert task(order) == task.apply(kwargs={"order": order}).get() == key
-    with broker.lock(key):
+    with broker.hold(key):
         result = task.apply([order]).result
         assert result is None if mode == "skip" else isinstance(result, ticketing.TicketTimeout)
     with pytest.raises(ticketing.TicketTimeout):

@@ -106,7 +106,7 @@ def test_interrupted_pool_does_not_outlive_the_lock(
         command = project.start("manage.py", "mail")
         command.find("sent")
         command.process.send_signal(ending)
-        with broker.lock("mail", wait=TIMEOUT):
+        with broker.hold("mail", wait=TIMEOUT):
             sent = command.output().count("sent")
             assert command.process.wait(TIMEOUT) in (128 + ending, -ending)
             assert command.output().count("sent") == sent
@@ -230,7 +230,7 @@ def test_forced_exit_keeps_a_pool_from_starting_its_next_process(server: Server,
 def test_forced_exit_does_not_release_another_lock_of_a_pool(server: Server, broker: TicketBroker, tmp_path: Path) -> None:
     with Project(tmp_path, server.address) as project:
         command = start_command(project, """
-            with self.lock_broker.lock("inner", lease=250), ThreadPoolExecutor() as pool:
+            with self.lock_broker.hold("inner", lease=250), ThreadPoolExecutor() as pool:
                 pool.submit(lambda: (print("running"), time.sleep(600)))
         """)
         command.find("running")
@@ -378,10 +378,7 @@ def test_atomic_requests_lose_no_deposit_with_a_hold(server: Server, tmp_path: P
                 account.balance += 1
                 account.save()
 
-            calls = {
-                "hold": broker.hold("a"), "holds": broker.hold(["a", "b"]), "try": broker.try_hold("a", wait=60),
-                "lock": broker.lock("a"),
-            }
+            calls = {"hold": broker.hold("a"), "holds": broker.hold(["a", "b"]), "try": broker.try_hold("a", wait=60)}
 
             def view(request, call):
                 calls[call](add)()
@@ -400,7 +397,7 @@ def test_atomic_requests_lose_no_deposit_with_a_hold(server: Server, tmp_path: P
             logging.getLogger("django.request").disabled = True
             client = Client(SERVER_NAME="localhost")
             warnings.simplefilter("error", ticketing.TicketWarning)
-            for call in "hold", "holds", "try", "lock":
+            for call in "hold", "holds", "try":
                 with pytest.raises(ticketing.TicketInvalidInput, match="non_atomic_requests"):
                     client.get(f"/atomic/{call}")
                 assert client.get(f"/exempt/{call}").status_code == 200
@@ -414,7 +411,7 @@ def test_atomic_requests_lose_no_deposit_with_a_hold(server: Server, tmp_path: P
                 pass
             broker.close_sync()
         """)
-        assert project.balance() == 4
+        assert project.balance() == 3
 
 
 @pytest.mark.parametrize("atomic_requests", [False, True])

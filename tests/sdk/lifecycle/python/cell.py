@@ -37,7 +37,7 @@ def open_client() -> ticketing.TicketBroker:
 def create_block(broker: ticketing.TicketBroker, stop: ticketing.StopEvent | None = None) -> ticketing.Lock:
     if sys.argv[1] in ("hold", "unscoped"):
         return broker.hold(KEY, lease=LEASE, stop=stop)
-    return broker.lock(KEY, lease=LEASE, keep=3600, stop=stop)
+    return broker.hold(KEY, lease=LEASE, keep=3600, stop=stop)
 
 
 class Host:
