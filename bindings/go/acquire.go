@@ -30,17 +30,15 @@ func (b *Broker) Acquire(ctx context.Context, key string, options ...AcquireOpti
 // TryAcquire is like [Broker.Acquire], but never queues. It fails with [ErrTimeout] if the lock is held.
 // A positive [Wait] is [ErrInvalidInput].
 func (b *Broker) TryAcquire(ctx context.Context, key string, options ...AcquireOption) (*Ticket, error) {
-	return b.Acquire(ctx, key, append(slices.Clip(options), tryOnce("TryAcquire", "Acquire"))...)
+	return b.Acquire(ctx, key, append(slices.Clip(options), tryOnce)...)
 }
 
-// tryOnce must be the last option of the call name, which never queues. The call other is the one that does.
-func tryOnce(name, other string) AcquireOption {
-	return func(a *acquisition) {
-		if wait, _ := a.options["wait"].(float64); wait > 0 {
-			a.err = invalid("invalid option Wait: %s never waits; remove the option, or use %s", name, other)
-		}
-		a.options["wait"] = 0.0
+// tryOnce must be the last option.
+func tryOnce(a *acquisition) {
+	if wait, _ := a.options["wait"].(float64); wait > 0 {
+		a.err = invalid("invalid option Wait: TryAcquire never waits; remove the option, or use Acquire")
 	}
+	a.options["wait"] = 0.0
 }
 
 // AcquireAll is like [Broker.Acquire], for the keys that [Broker.HoldAll] accepts.
@@ -50,13 +48,12 @@ func (b *Broker) AcquireAll(ctx context.Context, keys []string, options ...Acqui
 
 // acquisition holds what is needed to turn a grant into a ticket.
 type acquisition struct {
-	broker       *Broker
-	parent       context.Context // of the ticket's context
-	options      native.Options
-	keep         time.Duration
-	isHold       bool
-	isSecondName bool  // of Hold, such as Do
-	err          error // of an invalid option
+	broker  *Broker
+	parent  context.Context // of the ticket's context
+	options native.Options
+	keep    time.Duration
+	isHold  bool
+	err     error // of an invalid option
 }
 
 // newAcquisition applies the options, and stores them in request.
@@ -74,9 +71,6 @@ func (b *Broker) newAcquisition(parent context.Context, request *native.Request,
 	if !a.isHold && !request.Op.IsElection() && a.options["lease"] == nil && a.keep == 0 {
 		return nil, invalid("the lock needs a lifetime: use Hold, or pass AsHold to renew it until Exit, " +
 			"Keep to renew it for a limited time, or Lease to let it expire")
-	}
-	if a.isSecondName && a.options["lease"] != nil {
-		a.options["fixed_lease"] = true
 	}
 	if !a.isHold && a.keep >= 0 {
 		// The library would also renew a grant that no code receives, so deliver starts this renewal.

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 
 	"github.com/ticketing-lock/ticketing/bindings/go/internal/native"
 )
@@ -25,7 +24,7 @@ import (
 // Hold fails before it calls work with the errors of [Broker.Acquire], or with [ErrUnsupported] if the server does not
 // renew leases, unless [Keep] is within the lease.
 func (b *Broker) Hold(ctx context.Context, key string, work func(context.Context, *Ticket) error, options ...AcquireOption) error {
-	return do(ctx, b, &native.Request{Op: native.OpAcquire, Key: key, IsHold: true}, work, options)
+	return acquireAndRun(ctx, b, &native.Request{Op: native.OpAcquire, Key: key, IsHold: true}, work, options)
 }
 
 // TryHold is like [Broker.Hold], but the [Wait] defaults to 0. It reports whether work ran. If the lock is held, it
@@ -51,29 +50,8 @@ func (b *Broker) TryHold(
 // deadlock, and ignores duplicates. Free keys take one round trip together, and the [Wait] applies to the whole call.
 // The locks are exclusive, so [Shared] and [Limit] are invalid.
 func (b *Broker) HoldAll(ctx context.Context, keys []string, work func(context.Context, *Tickets) error, options ...AcquireOption) error {
-	return do(ctx, b, &native.Request{Op: native.OpAcquireAll, Keys: keys, IsHold: true}, work, options)
+	return acquireAndRun(ctx, b, &native.Request{Op: native.OpAcquireAll, Keys: keys, IsHold: true}, work, options)
 }
-
-// Do is a second name for [Broker.Hold]. A [Lease] without [Keep] is a time limit: it is not renewed, and Do fails
-// if work outlasts it.
-func (b *Broker) Do(ctx context.Context, key string, work func(context.Context, *Ticket) error, options ...AcquireOption) error {
-	return b.Hold(ctx, key, work, append(slices.Clip(options), secondName)...)
-}
-
-// TryDo is a second name for [Broker.TryHold] that never queues, with the rule of [Broker.Do] for a [Lease].
-// A positive [Wait] is [ErrInvalidInput].
-func (b *Broker) TryDo(
-	ctx context.Context, key string, work func(context.Context, *Ticket) error, options ...AcquireOption,
-) (ran bool, err error) {
-	return b.TryHold(ctx, key, work, append(slices.Clip(options), secondName, tryOnce("TryDo", "TryHold"))...)
-}
-
-// DoAll is a second name for [Broker.HoldAll], with the rule of [Broker.Do] for a [Lease].
-func (b *Broker) DoAll(ctx context.Context, keys []string, work func(context.Context, *Tickets) error, options ...AcquireOption) error {
-	return b.HoldAll(ctx, keys, work, append(slices.Clip(options), secondName)...)
-}
-
-func secondName(a *acquisition) { a.isSecondName = true }
 
 // AsHold makes [Broker.Acquire], [Broker.TryAcquire], [Broker.AcquireAll] or [Broker.Enqueue] return an unscoped hold,
 // for a program that locks in one function and unlocks in another. It has the defaults, options, auto-renewal and
@@ -91,7 +69,7 @@ func AsHold() AcquireOption {
 	return func(a *acquisition) { a.isHold = true }
 }
 
-func do[T Ticket | Tickets](
+func acquireAndRun[T Ticket | Tickets](
 	ctx context.Context, b *Broker, request *native.Request, work func(context.Context, *T) error, options []AcquireOption,
 ) error {
 	if work == nil {

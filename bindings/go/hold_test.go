@@ -19,14 +19,13 @@ func TestEveryBlockReportsALossHoweverWorkEnds(t *testing.T) {
 	type work = func(context.Context, *ticketing.Ticket) error
 	for form, block := range map[string]func(string, work) error{
 		"Hold":     func(key string, work work) error { return broker.Hold(t.Context(), key, work, longLease) },
-		"Do":       func(key string, work work) error { return broker.Do(t.Context(), key, work, ticketing.Resolve()) },
 		"Campaign": func(key string, work work) error { return broker.Campaign(t.Context(), key, "value", work, longLease) },
 		"Enter": func(key string, work work) error {
 			ticket := must(broker.Acquire(t.Context(), key, longLease))
 			return errors.Join(ticket.Enter(), work(ticket.Context(), ticket), ticket.Exit())
 		},
 	} {
-		t.Run(form, func(t *testing.T) { testLossIsReported(t, broker, form == "Hold" || form == "Do", block) })
+		t.Run(form, func(t *testing.T) { testLossIsReported(t, broker, form == "Hold", block) })
 	}
 }
 

@@ -53,7 +53,7 @@ func TestInvalidArguments(t *testing.T) {
 	}{
 		{errorOf(broker.Acquire(nilContext, "key", longLease)), "ctx is nil"},
 		{errorOf(broker.Enqueue(nilContext, "key", longLease)), "ctx is nil"},
-		{broker.Do(ctx, "key", nil), "work is nil"},
+		{broker.Hold(ctx, "key", nil), "work is nil"},
 		{errorOf(broker.Acquire(ctx, "key", longWait, nil, longLease)), "option 1 is nil"},
 		{errorOf(broker.Acquire(ctx, "", longLease)), "key"},
 		{errorOf(broker.Acquire(ctx, "\xed\xa0\x80", longLease)), "UTF-8"},
@@ -99,7 +99,6 @@ func TestInvalidArguments(t *testing.T) {
 		{ticket.Renew(ctx, 30), "30*time.Second"},
 		{ticket.Keep(30), "30*time.Second"},
 		{errorOf(broker.TryAcquire(ctx, "key", longLease, ticketing.Wait(1))), "use Acquire"},
-		{errorOf(broker.TryDo(ctx, "key", lead, longWait)), "use TryHold"},
 		{errorOf(broker.Elector("key", "value", nil)), "lead is nil"},
 		{errorOf(broker.Elector("key", "value", lead, ticketing.Deadline(time.Hour))), "deadline"},
 	} {

@@ -61,7 +61,7 @@ func TestTenThousandWaitersNeedNoThreadEach(t *testing.T) {
 			return nil
 		}
 		group.Go(func() {
-			if err := broker.Do(t.Context(), key(i%keys), work, longWait, longLease); err != nil {
+			if err := broker.Hold(t.Context(), key(i%keys), work, longWait, longLease); err != nil {
 				t.Error(err)
 			}
 		})
@@ -110,10 +110,10 @@ func TestTenThousandCancellationsLeakNothing(t *testing.T) {
 					}
 				case 1:
 					work := func(context.Context, *ticketing.Ticket) error { return hold() }
-					err = broker.Do(ctx, first, work, longWait, longLease, ticketing.Keep(time.Hour))
+					err = broker.Hold(ctx, first, work, longWait, longLease)
 				case 2:
 					work := func(context.Context, *ticketing.Tickets) error { return hold() }
-					err = broker.DoAll(ctx, []string{first, second}, work, longWait, longLease)
+					err = broker.HoldAll(ctx, []string{first, second}, work, longWait, longLease)
 				}
 				cancel()
 				if err == context.DeadlineExceeded {
@@ -205,7 +205,7 @@ func TestCloseRacesWithCalls(t *testing.T) {
 				work := func(context.Context, *ticketing.Ticket) error { cycles.Add(1); return nil }
 				var err error
 				for err == nil {
-					err = broker.Do(t.Context(), key(round*10+i%10), work, longWait)
+					err = broker.Hold(t.Context(), key(round*10+i%10), work, longWait)
 				}
 				if !errors.Is(err, ticketing.ErrClosed) && !errors.Is(err, ticketing.ErrIndeterminate) {
 					t.Error(err)

@@ -18,7 +18,7 @@ func TestCancellationHidesNoLoss(t *testing.T) {
 		Renew(context.Context, time.Duration) error
 	}
 	broker := ticketingtest.Start(t).Connect(t)
-	for _, form := range []string{"Do", "DoAll", "Campaign"} {
+	for _, form := range []string{"Hold", "HoldAll", "Campaign"} {
 		for _, isWatched := range []bool{false, true} {
 			ctx, cancel := context.WithCancel(t.Context())
 			var ticket held
@@ -38,10 +38,10 @@ func TestCancellationHidesNoLoss(t *testing.T) {
 			all := func(_ context.Context, tickets *ticketing.Tickets) error { return drain(tickets, tickets.Token(form)) }
 			var err error
 			switch form {
-			case "Do":
-				err = broker.Do(ctx, form, one, longLease)
-			case "DoAll":
-				err = broker.DoAll(ctx, []string{form}, all, longLease)
+			case "Hold":
+				err = broker.Hold(ctx, form, one, longLease)
+			case "HoldAll":
+				err = broker.HoldAll(ctx, []string{form}, all, longLease)
 			case "Campaign":
 				err = broker.Campaign(ctx, form, "value", one, longLease)
 			}
@@ -70,7 +70,7 @@ func TestFirstReadOfABlockContextShowsAnEarlierLoss(t *testing.T) {
 	broker := ticketingtest.Start(t).Connect(t)
 	for _, readsInBlock := range []bool{true, false} {
 		var saved context.Context
-		expect(t, broker.Do(context.Background(), "key", func(ctx context.Context, ticket *ticketing.Ticket) error {
+		expect(t, broker.Hold(context.Background(), "key", func(ctx context.Context, ticket *ticketing.Ticket) error {
 			saved = ctx
 			expect(t, broker.Release("key", ticket.Token()), nil)
 			expect(t, ticket.Renew(t.Context(), time.Minute), ticketing.ErrNotHeld)
@@ -104,7 +104,7 @@ func TestFailureAndEndOfTermSignalAGoroutineInItsOwnBlock(t *testing.T) {
 		} else {
 			go func() {
 				defer func() { _ = recover() }()
-				_ = broker.Do(context.Background(), name, work, longLease)
+				_ = broker.Hold(context.Background(), name, work, longLease)
 			}()
 		}
 		ticket := <-tickets
@@ -118,7 +118,7 @@ func TestLossStaysTheCauseAfterACancellation(t *testing.T) {
 	broker := ticketingtest.Start(t).Connect(t)
 	parent, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	expect(t, broker.Do(parent, "key", func(ctx context.Context, ticket *ticketing.Ticket) error {
+	expect(t, broker.Hold(parent, "key", func(ctx context.Context, ticket *ticketing.Ticket) error {
 		expect(t, broker.Release("key", ticket.Token()), nil)
 		expect(t, ticket.Renew(t.Context(), time.Minute), ticketing.ErrNotHeld)
 		// Results arrive in order, so the loss is delivered within this round trip.

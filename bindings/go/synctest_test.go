@@ -12,14 +12,14 @@ import (
 
 // loseLock waits for a loss on a derived context, whose channel and timer belong to the caller's bubble.
 func loseLock(t *testing.T, broker *ticketing.Broker) {
-	expect(t, broker.Do(t.Context(), t.Name(), func(ctx context.Context, ticket *ticketing.Ticket) error {
+	expect(t, broker.Hold(t.Context(), t.Name(), func(ctx context.Context, ticket *ticketing.Ticket) error {
 		derived, cancel := context.WithCancel(ctx)
 		defer cancel()
 		expect(t, broker.Release(t.Name(), ticket.Token()), nil)
 		expect(t, ticket.Renew(t.Context(), time.Minute), ticketing.ErrNotHeld)
 		<-derived.Done()
 		return derived.Err()
-	}, longLease, ticketing.Keep(time.Hour)), ticketing.ErrLost)
+	}, longLease), ticketing.ErrLost)
 }
 
 func TestBubblesCanShareAClientFromOutside(t *testing.T) {
@@ -31,7 +31,7 @@ func TestBubblesCanShareAClientFromOutside(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
 				lead := func(ctx context.Context, _ *ticketing.Ticket) error { time.Sleep(time.Hour); return ctx.Err() }
-				expect(t, broker.Do(t.Context(), name, lead, longLease), nil)
+				expect(t, broker.Hold(t.Context(), name, lead, longLease), nil)
 				loseLock(t, broker)
 
 				elector := must(broker.Elector(name, "value", leadUntilStopped, longLease))

@@ -82,8 +82,8 @@ func TestLossOfAHungBlockIsReportedBeforeItsExit(t *testing.T) {
 			isLost.Store(true)
 		}
 	}))
-	expect(t, broker.Do(context.Background(), "key", func(context.Context, *ticketing.Ticket) error {
+	expect(t, broker.Hold(context.Background(), "key", func(context.Context, *ticketing.Ticket) error {
 		eventually(t, "the loss is reported", isLost.Load)
 		return nil
-	}, ticketing.Lease(3*time.Second)), ticketing.ErrLost)
+	}, ticketing.Lease(3*time.Second), ticketing.Keep(0)), ticketing.ErrLost)
 }

@@ -86,7 +86,7 @@ func TestRemainingIsZeroOnceTheLocksAreNotHeld(t *testing.T) {
 	}
 }
 
-func TestDoReleasesHoweverWorkExits(t *testing.T) {
+func TestHoldReleasesHoweverWorkExits(t *testing.T) {
 	t.Parallel()
 	broker := ticketingtest.Start(t).Connect(t)
 	for name, exit := range map[string]func(*ticketing.Ticket) error{
@@ -99,7 +99,7 @@ func TestDoReleasesHoweverWorkExits(t *testing.T) {
 		go func() {
 			defer func() { outcome <- recover() }()
 			work := func(_ context.Context, ticket *ticketing.Ticket) error { return exit(ticket) }
-			outcome <- broker.Do(t.Context(), name, work, longLease)
+			outcome <- broker.Hold(t.Context(), name, work, longLease)
 		}()
 		if got := <-outcome; got != io.EOF && name != "Goexit" {
 			t.Errorf("%s: got %v, want the value from work", name, got)
@@ -120,10 +120,10 @@ func TestOnlyTheLastExitEndsTheTicket(t *testing.T) {
 	expect(t, must(broker.TryAcquire(t.Context(), "key", longLease)).Release(), nil)
 }
 
-func TestExitCannotEndTheBlockOfDo(t *testing.T) {
+func TestExitCannotEndTheBlockOfHold(t *testing.T) {
 	t.Parallel()
 	broker := ticketingtest.Start(t).Connect(t)
-	expect(t, broker.Do(t.Context(), "key", func(ctx context.Context, ticket *ticketing.Ticket) error {
+	expect(t, broker.Hold(t.Context(), "key", func(ctx context.Context, ticket *ticketing.Ticket) error {
 		expect(t, errors.Join(ticket.Enter(), ticket.Exit()), nil)
 		expect(t, ticket.Exit(), ticketing.ErrInvalidInput)
 		expect(t, errorOf(broker.TryAcquire(t.Context(), "key", longLease)), ticketing.ErrTimeout)
@@ -132,12 +132,12 @@ func TestExitCannotEndTheBlockOfDo(t *testing.T) {
 	expect(t, must(broker.TryAcquire(t.Context(), "key", longLease)).Release(), nil)
 }
 
-func TestCancellingDoNotifiesWorkAndKeepsTheLock(t *testing.T) {
+func TestCancellingHoldNotifiesWorkAndKeepsTheLock(t *testing.T) {
 	t.Parallel()
 	broker := ticketingtest.Start(t).Connect(t)
 	ctx, cancel := context.WithCancelCause(t.Context())
 	defer cancel(nil)
-	expect(t, broker.Do(ctx, "key", func(ctx context.Context, _ *ticketing.Ticket) error {
+	expect(t, broker.Hold(ctx, "key", func(ctx context.Context, _ *ticketing.Ticket) error {
 		cancel(io.EOF)
 		expect(t, errorOf(broker.TryAcquire(t.Context(), "key", longLease)), ticketing.ErrTimeout)
 		return context.Cause(ctx)
@@ -145,10 +145,10 @@ func TestCancellingDoNotifiesWorkAndKeepsTheLock(t *testing.T) {
 	expect(t, must(broker.TryAcquire(t.Context(), "key", longLease)).Release(), nil)
 }
 
-func TestDoAddsTheLossToTheErrorOfWork(t *testing.T) {
+func TestHoldAddsTheLossToTheErrorOfWork(t *testing.T) {
 	t.Parallel()
 	broker := ticketingtest.Start(t).Connect(t)
-	err := broker.Do(t.Context(), "key", func(ctx context.Context, _ *ticketing.Ticket) error {
+	err := broker.Hold(t.Context(), "key", func(ctx context.Context, _ *ticketing.Ticket) error {
 		<-ctx.Done()
 		return ctx.Err()
 	}, ticketing.Lease(3*time.Second), ticketing.Keep(4*time.Second))
@@ -245,23 +245,23 @@ func TestUnclaimedGrantIsNotRenewed(t *testing.T) {
 	expect(t, errorOf(waiter.Wait()), ticketing.ErrInsufficientLease)
 }
 
-func TestTryDoSkipsOnlyItsOwnLock(t *testing.T) {
+func TestTryHoldSkipsOnlyItsOwnLock(t *testing.T) {
 	t.Parallel()
 	broker := ticketingtest.Start(t).Connect(t)
 	expect(t, broker.WaitReady(t.Context(), time.Minute), nil)
 	never := func(context.Context, *ticketing.Ticket) error { panic("the work must not run") }
-	ran, err := broker.TryDo(t.Context(), "job", func(ctx context.Context, _ *ticketing.Ticket) error {
-		if ran, err := broker.TryDo(ctx, "job", never); ran || err != nil {
+	ran, err := broker.TryHold(t.Context(), "job", func(ctx context.Context, _ *ticketing.Ticket) error {
+		if ran, err := broker.TryHold(ctx, "job", never); ran || err != nil {
 			t.Errorf("a held lock returned %v, %v", ran, err)
 		}
-		return broker.Do(ctx, "job", never, ticketing.Wait(0))
+		return broker.Hold(ctx, "job", never, ticketing.Wait(0))
 	}, longLease)
 	expect(t, err, ticketing.ErrTimeout)
 	if !ran {
 		t.Error("a nested timeout was reported as a skip")
 	}
-	_, err = broker.TryDo(t.Context(), "a b", never)
+	_, err = broker.TryHold(t.Context(), "a b", never)
 	expect(t, err, ticketing.ErrInvalidInput)
-	_, err = broker.TryDo(t.Context(), "job", nil)
+	_, err = broker.TryHold(t.Context(), "job", nil)
 	expect(t, err, ticketing.ErrInvalidInput)
 }

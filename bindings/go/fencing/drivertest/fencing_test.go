@@ -92,14 +92,14 @@ func TestMultiLockFencesEveryKey(t *testing.T) {
 	}
 	forEachDriver(t, func(t *testing.T, db *database) {
 		var earlier []ticketing.Grant
-		err := broker.DoAll(t.Context(), keys, func(_ context.Context, tickets *ticketing.Tickets) error {
+		err := broker.HoldAll(t.Context(), keys, func(_ context.Context, tickets *ticketing.Tickets) error {
 			earlier = tickets.Grants()
 			return db.sell("first", earlier...)
 		})
 		if err != nil {
 			t.Fatal(err)
 		}
-		err = broker.Do(t.Context(), "seat:9", func(_ context.Context, ticket *ticketing.Ticket) error {
+		err = broker.Hold(t.Context(), "seat:9", func(_ context.Context, ticket *ticketing.Ticket) error {
 			return db.sell("second", ticket.Grant())
 		})
 		if err != nil {

@@ -1,9 +1,10 @@
 // Bench runs the workloads of `ticketing bench` in blocks, and prints the throughput and median latency as JSON.
-// BENCH_CALL=hold selects Hold, and BENCH_CALL=keep adds auto-renewal to Do.
+// BENCH_CALL=hold selects Hold, and BENCH_CALL=keep adds auto-renewal to the default, a block on a plain ticket.
 package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log"
 	"os"
@@ -40,15 +41,15 @@ func main() {
 	for key := range names {
 		names[key] = fmt.Sprintf("bench:%d:%d", os.Getpid(), key)
 	}
-	call, options := broker.Do, []ticketing.AcquireOption(nil)
+	call, options := plainBlock(broker), []ticketing.AcquireOption{ticketing.Lease(time.Minute)}
 	switch os.Getenv("BENCH_CALL") {
 	case "hold":
-		call = broker.Hold
+		call, options = broker.Hold, nil
 	case "keep":
 		options = append(options, ticketing.Keep(time.Hour))
 	}
 	// The first lock has to connect.
-	check(broker.Do(ctx, names[0], func(context.Context, *ticketing.Ticket) error { return nil }))
+	check(broker.Hold(ctx, names[0], func(context.Context, *ticketing.Ticket) error { return nil }))
 
 	var next atomic.Int64
 	var workers sync.WaitGroup
@@ -75,6 +76,22 @@ func main() {
 	rate := float64(cycles) / time.Since(start).Seconds()
 	slices.Sort(times)
 	fmt.Printf("{\"cycles_per_sec\":%.1f,\"p50_us\":%.1f}\n", rate, times[cycles/2].Seconds()*1e6)
+}
+
+// blockCall has the signature of Broker.Hold.
+type blockCall func(context.Context, string, func(context.Context, *ticketing.Ticket) error, ...ticketing.AcquireOption) error
+
+func plainBlock(broker *ticketing.Broker) blockCall {
+	return func(ctx context.Context, key string, work func(context.Context, *ticketing.Ticket) error, options ...ticketing.AcquireOption) error {
+		ticket, err := broker.Acquire(ctx, key, options...)
+		if err != nil {
+			return err
+		}
+		if err := ticket.Enter(); err != nil {
+			return err
+		}
+		return errors.Join(work(ctx, ticket), ticket.Exit())
+	}
 }
 
 func count(text string) int64 {

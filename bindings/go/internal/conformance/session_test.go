@@ -24,7 +24,7 @@ type call struct {
 	Token, Secret, Value, Text     string
 	Addresses, Keys                []string
 	Block, Shared, Resolve         bool
-	Hold, Lock, Try, Unscoped      bool
+	Hold, Try, Unscoped            bool
 	Keep                           duration
 	DrainTimeout                   duration `json:"drain_timeout"`
 	Limit                          *int
@@ -449,23 +449,19 @@ func (t task) enter(options []ticketing.AcquireOption) (held, error) {
 	t.state.fail = func() error { t.state.failed.Store(true); failure <- errBlock; return <-ended }
 	go func() {
 		workWithOne := func(_ context.Context, lock *ticketing.Ticket) error { return work(lock) }
-		do, tryDo, doAll := t.broker.Hold, t.broker.TryHold, t.broker.HoldAll
-		if t.Lock {
-			do, tryDo, doAll = t.broker.Do, t.broker.TryDo, t.broker.DoAll
-		}
 		switch {
 		case t.Call == "acquire_all":
-			ended <- doAll(t.ctx, t.Keys, func(_ context.Context, locks *ticketing.Tickets) error { return work(locks) }, options...)
+			ended <- t.broker.HoldAll(t.ctx, t.Keys, func(_ context.Context, locks *ticketing.Tickets) error { return work(locks) }, options...)
 		case t.Call == "campaign":
 			ended <- t.broker.Campaign(t.ctx, t.Key, t.Value, workWithOne, options...)
 		case t.Try:
-			ran, err := tryDo(t.ctx, t.Key, workWithOne, options...)
+			ran, err := t.broker.TryHold(t.ctx, t.Key, workWithOne, options...)
 			if !ran && err == nil {
 				err = errSkipped
 			}
 			ended <- err
 		default:
-			ended <- do(t.ctx, t.Key, workWithOne, options...)
+			ended <- t.broker.Hold(t.ctx, t.Key, workWithOne, options...)
 		}
 	}()
 	select {

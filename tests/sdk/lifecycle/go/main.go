@@ -24,8 +24,6 @@ func main() {
 	broker := worker.Connect()
 	defer broker.Close()
 	switch os.Args[1] {
-	case "block":
-		go block(ctx, broker, broker.Do, ticketing.Keep(time.Hour), ticketing.Resolve())
 	case "hold":
 		go block(ctx, broker, broker.Hold)
 	case "unscoped":
@@ -61,7 +59,7 @@ func unscoped(broker *ticketing.Broker) blockCall {
 	}
 }
 
-func block(process context.Context, broker *ticketing.Broker, call blockCall, options ...ticketing.AcquireOption) {
+func block(process context.Context, broker *ticketing.Broker, call blockCall) {
 	ctx, cancel := context.WithCancel(process)
 	defer cancel()
 	worker.OnCancel(cancel)
@@ -71,7 +69,7 @@ func block(process context.Context, broker *ticketing.Broker, call blockCall, op
 	err := call(ctx, worker.Key, func(ctx context.Context, ticket *ticketing.Ticket) error {
 		disturb(ctx)
 		return worker.Run(ctx, ticket.LossContext(), func() { broker.Close() })
-	}, append(options, worker.Lease)...)
+	}, worker.Lease)
 	if process.Err() != nil {
 		return
 	}
