@@ -46,6 +46,9 @@ const { FencingError } = errors;
 // The longest delay of a timer.
 const MAX_TIMEOUT_MS = 2 ** 31 - 1;
 
+// Twice a guard's default wait for a fence. The limit matters if the server is unreachable, because every abort then times out.
+const MAX_ABORT_MS = 100_000;
+
 const OTHER_LIBRARIES = 'for another PostgreSQL library, use guardPostgres (see docs/concepts/fencing.md)';
 
 // The client's queries report the error.
@@ -84,13 +87,12 @@ async function guardPg(client, ticket, options = {}) {
     } catch (/** @type {any} */ cause) {
       // An ORM's `query` has other arguments or another result. A check of the class would reject wrapped clients.
       if (cause instanceof TypeError) throw new TypeError(`connection must be a pg client: ${OTHER_LIBRARIES}`, { cause });
-      // A statement keeps running after `query_timeout`, and pg drops an abort that times out behind it. The server's own
-      // errors have a code.
-      if (text === ABORT && !cause.code) client.query({ text, values, rowMode: 'array', query_timeout: MAX_TIMEOUT_MS }).catch(() => {});
       throw cause;
     }
   };
-  await guardPostgres(execute, ticket, options);
+  // A statement without a timeout stays in the client's queue, ahead of every later one, so the guard need not wait for it.
+  const queueAbort = () => void client.query({ text: ABORT, values: [], rowMode: 'array', query_timeout: MAX_TIMEOUT_MS }).catch(() => {});
+  await checkOrAbort(execute, ticket, options, queueAbort);
 }
 
 /**
@@ -103,12 +105,25 @@ async function guardPg(client, ticket, options = {}) {
  * Rejects with `NoTransaction` if the statements do not share a transaction. The guard can abort the transaction only if
  * `execute` works and uses that transaction.
  *
+ * A statement keeps running after pg's `query_timeout`. The guard then rejects only once that statement has ended and the
+ * transaction is aborted. After 100 s, it stops waiting and emits a process warning, so keep `lock_timeout` below that.
+ *
  * @param {(sql: string, values: string[]) => PromiseLike<unknown>} execute
  * @param {Claims} ticket
  * @param {FenceOptions} [options]
  */
 async function guardPostgres(execute, ticket, options = {}) {
   if (typeof execute !== 'function') throw typeError('execute', 'a function of (sql, values)', execute);
+  await checkOrAbort(execute, ticket, options);
+}
+
+/**
+ * @param {(sql: string, values: string[]) => PromiseLike<unknown>} execute
+ * @param {Claims} ticket
+ * @param {FenceOptions} options
+ * @param {() => void} [queueAbort] Queues an abort that cannot time out, if the library allows that.
+ */
+async function checkOrAbort(execute, ticket, options, queueAbort) {
   try {
     const check = new Check('postgresql', '$1', ticket, options);
     for (const { sql, values } of check) {
@@ -119,16 +134,29 @@ async function guardPostgres(execute, ticket, options = {}) {
       check.record(Object.values(rows[0]));
     }
   } catch (error) {
-    await abortPg(async (sql) => execute(sql, []), error);
+    await abortPg(async (sql) => execute(sql, []), error, queueAbort);
     throw error;
   }
 }
 
-/** @type {(query: (sql: string) => Promise<unknown>, error: unknown) => Promise<void>} */
-async function abortPg(query, error) {
+/** @type {(query: (sql: string) => Promise<unknown>, error: unknown, queueAbort?: () => void) => Promise<void>} */
+async function abortPg(query, error, queueAbort) {
   // After a driver error, the probe would fail in any transaction.
   if (error instanceof FencingError) await query(SAVEPOINT_PROBE).catch(() => warnOfNestedGuard(error));
-  await query(ABORT).catch(() => {});
+  // A statement keeps running after `query_timeout`, and pg drops an abort that times out behind it. The abort cannot be
+  // repeated in the background, because the connection may be back in its pool by then.
+  const deadline = performance.now() + MAX_ABORT_MS;
+  while (await query(ABORT).then(() => false, isQueryTimeout)) {
+    if (queueAbort) return queueAbort();
+    if (performance.now() > deadline) {
+      return warn('TICKETING_CLIENT', 'a guard could not abort its transaction, because every statement exceeds query_timeout; roll back, or close the connection');
+    }
+  }
+}
+
+/** @type {(error: any) => boolean} pg's error has neither a code nor a class, and a library may wrap it. */
+function isQueryTimeout(error) {
+  return [error, error?.cause].some((one) => /Query read timeout/.test(one?.message));
 }
 
 /** @type {(rejection: Error) => void} A program may recover from one item's rejection on purpose, so this is no error. */

@@ -89,6 +89,9 @@ export type FenceOptions = {
  *
  * Rejects with `NoTransaction` if the statements do not share a transaction. The guard can abort the transaction only if
  * `execute` works and uses that transaction.
+ *
+ * A statement keeps running after pg's `query_timeout`. The guard then rejects only once that statement has ended and the
+ * transaction is aborted. After 100 s, it stops waiting and emits a process warning, so keep `lock_timeout` below that.
  */
 export function guardPostgres(execute: (sql: string, values: string[]) => PromiseLike<unknown>, ticket: Claims, options?: FenceOptions): Promise<void>;
 
