@@ -161,7 +161,7 @@ impl<'a> PendingEnd<'a> {
         always_waits: bool,
         on_unconfirmed: fn(&TicketError),
     ) -> Result<(), TicketError> {
-        let mut failures = Vec::new();
+        let (mut failures, requested_at) = (Vec::new(), self.started_at);
         if self.step == EndStep::Confirm {
             failures = Box::pin(self.confirm()).await;
         }
@@ -173,9 +173,16 @@ impl<'a> PendingEnd<'a> {
                 // The release reports any other failure itself, if its cause remains.
                 failures.retain(TicketError::is_not_held);
                 let release = |index, lock| {
+                    // Only a success response can show that a lock has outlasted the client's estimate of its lease.
+                    let has_expired = holder.acquisition.read(|it| it.expiry(index)) <= requested_at;
                     let release = holder.release(index, lock, self.started_at, self.is_block_end);
                     let is_block_end = self.is_block_end;
-                    release.map(move |result| holder.failure(index, result, is_block_end))
+                    release.map(move |mut result| {
+                        if has_expired && result.as_ref().is_err_and(TicketError::is_release_unconfirmed) {
+                            result = Err(holder.error(Cause::NotHeld, index));
+                        }
+                        holder.failure(index, result, is_block_end)
+                    })
                 };
                 if let [lock] = locks {
                     failures.extend(release(0, lock).await);

@@ -1,6 +1,7 @@
 //! Holders and waiters during outages, silent connections and server restarts.
 
-use ticketing::{Domain, LossReason, TicketBroker};
+use futures_util::FutureExt as _;
+use ticketing::{Domain, ErrorKind, LossReason, TicketBroker};
 use ticketing_protocol::frame::Response;
 use ticketing_protocol::{Extensions, Key};
 use tokio::runtime::Handle;
@@ -59,6 +60,35 @@ async fn a_release_survives_an_outage_that_ends_a_second_before_its_deadline() {
             let ticket = broker.acquire("k", secs(1), secs(60)).await.unwrap();
             let ((), released) = tokio::join!(proxy.inject(fault, outage), ticket.release());
             assert!(released.is_ok(), "{fault:?} for {outage:?}, {connections} connections: {released:?}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_outage_does_not_hide_a_lease_that_expired_before_its_release() {
+    for (fault, connections) in OUTAGES {
+        // A lease that expires during the release has covered the work.
+        for (work, is_expired) in [(secs(247), false), (secs(251), true)] {
+            for form in ["ticket", "set", "minimum hold", "block"] {
+                let extensions = Extensions::RENEWALS.union(Extensions::DEFERRALS);
+                let (_server, proxy, broker) = proxied_with(extensions, connections).await;
+                let release = if form == "set" {
+                    let tickets = broker.acquire_all(["a", "b"], secs(1), secs(250)).await.unwrap();
+                    tickets.release().boxed_local()
+                } else {
+                    let ticket = broker.acquire("k", secs(1), secs(250)).await.unwrap();
+                    match form {
+                        "minimum hold" => ticket.hold_at_least(secs(600)).await.unwrap(),
+                        "block" => drop(ticket.enter().unwrap()),
+                        _ => {}
+                    }
+                    ticket.release().boxed_local()
+                };
+                sleep(work).await;
+                let ((), released) = tokio::join!(proxy.inject(fault, secs(60)), release);
+                let expected = if is_expired { ErrorKind::NotHeld } else { ErrorKind::ReleaseUnconfirmed };
+                assert_eq!(released.unwrap_err().kind(), expected, "{form}, {fault:?}, {connections}");
+            }
         }
     }
 }
