@@ -188,12 +188,17 @@ pub(crate) fn check_lease(lease: Duration) -> Result<u8, Invalid> {
         let (secs, min, max) = (lease.as_secs_f64(), LEASE_SECS.start(), LEASE_SECS.end());
         let message =
             Message::new("invalid `lease`").text(format!(" of {secs} s: must be {min} s to {max} s"));
-        Invalid::Named(message.template(if lease.is_zero() {
-            ""
-        } else {
+        if lease.is_zero() {
+            return Invalid::Named(message);
+        }
+        // Most other lock libraries count in milliseconds.
+        let as_millis = secs / 1000.0;
+        let is_plausible = (f64::from(*min)..=f64::from(*max)).contains(&as_millis);
+        let unit = is_plausible.then(|| format!("; if you meant milliseconds, pass {as_millis} s"));
+        Invalid::Named(message.text(unit.unwrap_or_default()).template(
             "; use `keep` to hold a lock for longer, which `hold` does by default; a reservation \
-             belongs in the database, not in a lock"
-        }))
+             belongs in the database, not in a lock",
+        ))
     })
 }
 
@@ -286,6 +291,8 @@ mod tests {
             "invalid lease of 250.0000001 s: must be 1 s to 250 s; use keep to hold a lock for longer, \
              which hold does by default; a reservation belongs in the database, not in a lock"
         );
+        let message = params(1.0, 30_000.0).unwrap_err().to_string();
+        assert!(message.contains("250 s; if you meant milliseconds, pass 30 s; use keep"), "{message}");
         let longest = AcquireOptions { wait: Duration::MAX, ..AcquireOptions::default() };
         assert!(names(AcquireParams::check(&longest), "wait"));
         // The 0.5% drift margin applies to the lease after rounding up.
