@@ -158,8 +158,8 @@ pub(crate) struct InitArgs {
     /// Start fencing tokens above this value, if the wall clock yields a lower one [default: 0]
     #[arg(long, env = "TICKETING_TOKEN_FLOOR", value_name = "TOKEN")]
     token_floor: Option<u64>,
-    /// Seconds before the first grant, so that leases of a previous cluster can expire. Use the
-    /// longest lease that was in use, or 0 if no client can hold a lock
+    /// Seconds before the first grant, so that leases of a previous cluster can expire. It must cover
+    /// the longest lease, which a minimum hold raises to as much as 250 s. Use 0 if no client can hold a lock
     // No variable and no config key: a 0 left over from the first `init` would skip the wait of a recovery.
     #[arg(long, value_name = "SECS", default_value_t = RESTART_GRACE_SECS,
         value_parser = clap::value_parser!(u8).range(..=i64::from(RESTART_GRACE_SECS)))]

@@ -85,8 +85,8 @@ pub struct Settings {
         default_missing_value = "true", value_parser = BoolishValueParser::new(), value_name = "BOOL")]
     pub in_memory: Option<bool>,
     /// Seconds for which a standalone server grants no locks after startup, so that forgotten leases expire
-    /// first. Set this to the longest lease in use. With --data-dir, it applies only until that directory
-    /// has granted its first lock
+    /// first. It must cover the longest lease, which a minimum hold raises to as much as 250 s. With
+    /// --data-dir, it applies only until that directory has granted its first lock
     #[arg(long, env = "TICKETING_RESTART_GRACE", help_heading = STORAGE, value_name = "SECS")]
     pub restart_grace: Option<u16>,
 

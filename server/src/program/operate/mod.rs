@@ -23,7 +23,7 @@ fn grace_notice(secs: u8) -> String {
         0 => String::new(),
         secs => format!(
             "The cluster grants locks in {secs} s, after the leases of any previous cluster have expired. \
-             (Set --restart-grace to the longest lease that was in use, or to 0 if there was no previous cluster.)\n"
+             (--restart-grace must cover the longest lease and minimum hold, or be 0 if there was no previous cluster.)\n"
         ),
     }
 }
