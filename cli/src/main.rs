@@ -73,7 +73,6 @@ fn run(cli: &Cli) -> i32 {
     let is_stdout_reserved = matches!(
         cli.command,
         Command::Hold(_)
-            | Command::Lock(_)
             | Command::Elect(_)
             | Command::KeyFor(_)
             | Command::AdminPassword
@@ -81,13 +80,13 @@ fn run(cli: &Cli) -> i32 {
     );
     let format = Format::choose(cli.output.json, is_stdout_reserved || cli.output.human);
     #[cfg(unix)]
-    if !matches!(cli.command, Command::Hold(_) | Command::Lock(_) | Command::Elect(_) | Command::Acquire(_))
+    if !matches!(cli.command, Command::Hold(_) | Command::Elect(_) | Command::Acquire(_))
         && let Err(error) = signals::exit_on_stop_as_pid_1()
     {
         tracing::warn!(%error, "cannot install signal handlers");
     }
     let result = match &cli.command {
-        Command::Hold(hold) | Command::Lock(hold) => return hold::run(hold, &cli.connection, format),
+        Command::Hold(hold) => return hold::run(hold, &cli.connection, format),
         Command::Elect(elect) => return elect::run(elect, &cli.connection, format),
         Command::Acquire(acquire) => acquire::acquire(acquire, &cli.connection, format),
         Command::Renew(renew) => renew::run(renew, &cli.connection, format),

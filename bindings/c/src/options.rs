@@ -128,11 +128,11 @@ pub struct AcquireOptions {
     /// Auto-renews the lease for at most this time, like ticketing_keep. Default: 0, for not set: a hold
     /// has no limit, and any other lease is not renewed.
     pub keep: f64,
-    /// Nonzero makes a keep of 0 mean no renewal instead of not set.
+    /// Nonzero makes a keep of 0 mean no renewal instead of not set. The lease of a hold is then its
+    /// time limit.
     pub has_keep: c_int,
-    /// For language bindings. Nonzero for a hold under a second name, such as Go's Do, whose caller gave
-    /// the lease. Without keep, that lease is then a time limit.
-    pub fixed_lease: c_int,
+    /// Must be 0.
+    pub reserved: c_int,
 }
 
 /// Campaign options. Initialize with TICKETING_CAMPAIGN_OPTIONS_INIT. Durations are in seconds.
@@ -174,10 +174,12 @@ impl AcquireOptions {
             return Ok(AcquireArgs::default());
         }
         let given = Structs::new(from, "options")?.read(0)?;
+        if given.reserved != 0 {
+            return Err(Failure::invalid("options->reserved must be 0"));
+        }
         let mut args = AcquireArgs::new(given.wait, given.lease, given.min_remaining, given.hold_at_least);
         (args.shared, args.resolve) = (given.shared != 0, given.resolve != 0);
-        args.lock = given.fixed_lease != 0;
-        args.hold = given.hold != 0 || args.lock;
+        args.hold = given.hold != 0;
         if args.hold {
             // It can wait a minute for a server.
             warnings::enable();

@@ -173,7 +173,6 @@ static void parse_options(call *of)
     of->options.has_deadline = json_get(of->line, "deadline") != NULL;
     of->options.keep = number(of, "keep", 0);
     of->options.has_keep = json_get(of->line, "keep") != NULL;
-    of->options.fixed_lease = flag(of, "lock") && json_get(of->line, "lease") != NULL;
     of->request.options = &of->options;
     of->campaign_options = defaults;
     of->campaign_options.wait = of->options.wait;

@@ -46,6 +46,15 @@ static void open_from_the_environment(void)
     OK(ticketing_broker_open(&options, &broker));
 }
 
+static void reserved_field_must_be_0(void)
+{
+    ticketing_acquire_options options = hold_options;
+    ticketing_ticket none;
+    options.reserved = 1;
+    EXPECT(TICKETING_INVALID_INPUT, ticketing_acquire(broker, "k", 1, &options, &none));
+    CHECK(strstr(ticketing_last_message(), "reserved must be 0") != NULL);
+}
+
 static void exit_and_release_report_a_loss(void)
 {
     int (*const ends[])(ticketing_ticket) = { ticketing_ticket_exit, ticketing_release };
@@ -181,6 +190,7 @@ int main(int argc, char **argv)
     snprintf(servers, sizeof servers, "TICKETING_SERVERS=%s", argv[1]);
     CHECK(putenv(servers) == 0);
     open_from_the_environment();
+    reserved_field_must_be_0();
     exit_and_release_report_a_loss();
     every_end_releases();
     detach_is_rejected();

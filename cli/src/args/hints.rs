@@ -65,8 +65,8 @@ fn hints(error: &Error, command: Command, line: &[OsString]) -> Vec<&'static str
     let is_stray_word = is_unknown && !argument.starts_with('-');
     let has_separator = line.iter().any(|word| word == "--");
     let syntax: &[_] = match subcommand {
-        "hold" | "lock" if is_stray_word && has_separator => &[MISSING_SEPARATOR, FURTHER_KEYS],
-        "hold" | "lock" | "elect" if is_stray_word || !has_separator => &[MISSING_SEPARATOR],
+        "hold" if is_stray_word && has_separator => &[MISSING_SEPARATOR, FURTHER_KEYS],
+        "hold" | "elect" if is_stray_word || !has_separator => &[MISSING_SEPARATOR],
         _ => &[],
     };
     hint.into_iter().chain(syntax.iter().copied()).collect()
@@ -97,7 +97,7 @@ fn argument_hint(subcommand: &str, argument: &str) -> Option<&'static str> {
         }
         ("release" | "renew", _) if !is_flag => Some("pass one key, and its token with --token TOKEN"),
         ("key-for", _) => Some("quote the name: ticketing key-for -- \"NAME\""),
-        ("hold" | "lock" | "acquire", _) | ("renew", "--ttl" | "--expire") => {
+        ("hold" | "acquire", _) | ("renew", "--ttl" | "--expire") => {
             FOREIGN_FLAGS.iter().find(|(flags, _)| flags.contains(&argument)).map(|(_, hint)| *hint)
         }
         _ => None,

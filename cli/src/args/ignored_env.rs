@@ -106,27 +106,27 @@ mod tests {
 
     #[test]
     fn variables_named_after_flags_are_detected() {
-        let lock = "ticketing lock k -- true";
+        let hold = "ticketing hold k -- true";
         for (line, variable, value, flag) in [
-            (lock, "TICKETING_SHARED", "1", Some("shared")),
-            (lock, "TICKETING_USE_SHARED", "yes", Some("shared")),
-            (lock, "TICKETING_SHARED", "False", None),
-            (lock, "TICKETING_LEASE_SECS", "120", Some("lease")),
+            (hold, "TICKETING_SHARED", "1", Some("shared")),
+            (hold, "TICKETING_USE_SHARED", "yes", Some("shared")),
+            (hold, "TICKETING_SHARED", "False", None),
+            (hold, "TICKETING_LEASE_SECS", "120", Some("lease")),
             // The client reads these.
-            (lock, "TICKETING_TLS", "1", None),
-            (lock, "TICKETING_TLS_NAME", "locks", None),
-            (lock, "TICKETING_LEASE", "120", Some("lease")),
-            (lock, "TICKETING_MIN_REMAINING", "0", Some("min-remaining")),
-            ("ticketing lock k --lease 9 -- true", "TICKETING_LEASE", "120", None),
+            (hold, "TICKETING_TLS", "1", None),
+            (hold, "TICKETING_TLS_NAME", "locks", None),
+            (hold, "TICKETING_LEASE", "120", Some("lease")),
+            (hold, "TICKETING_MIN_REMAINING", "0", Some("min-remaining")),
+            ("ticketing hold k --lease 9 -- true", "TICKETING_LEASE", "120", None),
             // A flag of another subcommand.
             ("ticketing ping", "TICKETING_LEASE", "120", None),
             ("ticketing release k --token 7", "TICKETING_TOKEN", "7", None),
             // Commonly set by container images.
-            (lock, "TICKETING_VERSION", "1.2", None),
-            (lock, "TICKETING_HELP", "1", None),
-            (lock, "TICKETING_SERVER", "locks:5225", None),
-            (lock, "TICKETING_NAME", "shop", None),
-            (lock, "TICKETING_LEASE", "", None),
+            (hold, "TICKETING_VERSION", "1.2", None),
+            (hold, "TICKETING_HELP", "1", None),
+            (hold, "TICKETING_SERVER", "locks:5225", None),
+            (hold, "TICKETING_NAME", "shop", None),
+            (hold, "TICKETING_LEASE", "", None),
         ] {
             assert_eq!(suggested_flag(line, variable, value).as_deref(), flag, "{line}: {variable}={value}");
         }

@@ -21,7 +21,6 @@ use clap::{
     ArgMatches, Args, CommandFactory as _, Error, FromArgMatches as _, Parser, Subcommand, ValueEnum,
 };
 use git_version::git_version;
-use ticketing::bridge::lock_keep;
 
 pub(crate) use crate::args::election::{Elect, Leader};
 pub(crate) use crate::args::hints::with_hints;
@@ -65,10 +64,6 @@ pub(crate) struct Cli {
 impl Cli {
     pub(crate) fn read(matches: &ArgMatches) -> Result<Self, Error> {
         let mut cli = Self::from_arg_matches(matches)?;
-        if let Command::Lock(args) = &mut cli.command {
-            let source = matches.subcommand().and_then(|(_, matches)| matches.value_source("lease"));
-            args.has_lock_lease = source == Some(ValueSource::CommandLine);
-        }
         let mut command = Self::command();
         command.build();
         if cli.command.uses_admin_address() && has_server_without_admin(matches) {
@@ -191,14 +186,6 @@ pub(crate) enum Command {
     #[command(mut_args = hold::with_preset)]
     #[command(after_help = hold_help(), after_long_help = format!("{}\n\n{}", hold_help(), exit::table()))]
     Hold(Hold),
-    /// A second name for `hold`, where --lease without --keep is a time limit.
-    ///
-    /// Such a lease is not renewed, so it needs no renewal support on the server. The
-    /// command is terminated --grace before the lease expires, and the exit code is 106.
-    /// For everything else, see `ticketing help hold`.
-    #[command(mut_args = hold::with_preset)]
-    #[command(after_help = COMMAND_HELP, after_long_help = format!("{COMMAND_HELP}\n\n{}", exit::table()))]
-    Lock(Hold),
     Acquire(Acquire),
     Renew(Renew),
     Release(Release),
@@ -236,7 +223,6 @@ impl Command {
             | Self::Status(_)
             | Self::Top(_) => true,
             Self::Hold(_)
-            | Self::Lock(_)
             | Self::Acquire(_)
             | Self::Renew(_)
             | Self::Elect(_)
@@ -301,13 +287,9 @@ impl Request {
     }
 }
 
-/// The arguments of `hold` and `lock`.
+/// The arguments of `hold`.
 #[derive(Args, Debug)]
 pub(crate) struct Hold {
-    /// Whether the subcommand is `lock`, and `--lease` was given.
-    #[arg(skip)]
-    has_lock_lease: bool,
-
     /// Lock key: 1 to 128 bytes, no spaces or line breaks.
     ///
     /// `ticketing key-for` maps any name to a valid key.
@@ -331,8 +313,11 @@ pub(crate) struct Hold {
     pub(crate) loss_signal: LossSignal,
 
     /// Terminate the command after this long [default: at the server's --max-hold].
+    ///
+    /// With 0, the lease is the time limit. It is not renewed, so the server needs no
+    /// renewal support, and the command is terminated --grace before the lease expires.
     #[arg(long, value_name = "DURATION", value_parser = duration::parse, allow_negative_numbers = true)]
-    keep: Option<Duration>,
+    pub(crate) keep: Option<Duration>,
 
     /// Keep the lock held for at least this long, even if the command ends earlier.
     ///
@@ -366,11 +351,6 @@ impl Hold {
     /// The positional key, and then those of `--key`.
     pub(crate) fn keys(&self) -> Vec<String> {
         std::iter::once(&self.key).chain(&self.further_keys).cloned().collect()
-    }
-
-    /// How long the lease is renewed. Zero makes the first lease the time limit, and `None` sets no limit.
-    pub(crate) fn keep(&self) -> Option<Duration> {
-        lock_keep(self.has_lock_lease, self.keep)
     }
 }
 

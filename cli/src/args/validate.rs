@@ -18,11 +18,11 @@ impl Hold {
                 "--shared and --limit take one key; multiple locks are always exclusive".to_owned(),
             );
         }
-        if self.keep == Some(Duration::ZERO) {
-            return usage("invalid --keep of 0 s; to run without a time limit, omit it".to_owned());
-        }
-        let is_renewed = self.keep() != Some(Duration::ZERO);
-        let advice = format!("for a longer time limit, use --keep {}", self.request.lease.as_secs_f64());
+        let is_renewed = self.keep != Some(Duration::ZERO);
+        let advice = format!(
+            "for a longer time limit, omit --lease and use --keep {}",
+            self.request.lease.as_secs_f64()
+        );
         self.request.validate(if is_renewed { RENEWED_LEASE_ADVICE } else { &advice })?;
         check_grace(self.grace, self.request.lease, is_renewed)
     }

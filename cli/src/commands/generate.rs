@@ -38,7 +38,7 @@ pub(crate) fn man(args: &args::Man) -> Result<u8, Failure> {
     to_stdout(&text)
 }
 
-/// Builds a page with the program name as its source (the default for `lock` would be "lock") and
+/// Builds a page with the program name as its source (the default for `hold` would be "hold") and
 /// with the usage line of `--help`, which shows values and the `--` separator.
 fn page(mut command: Command) -> Man {
     let usage = command.render_usage().to_string();

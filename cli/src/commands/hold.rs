@@ -22,7 +22,7 @@ use crate::supervise::system::supervise::Supervisor;
 
 /// Runs the subcommand. Returns the exit code.
 pub(crate) fn run(args: &Hold, connection: &Connection, format: Format) -> i32 {
-    let wait = &Wait::new(args.request.wait, args.request.deadline).for_hold(args.keep());
+    let wait = &Wait::new(args.request.wait, args.request.deadline).for_hold(args.keep);
     let keys = &args.keys();
     let acquire =
         async |broker: &TicketBroker| CommandLease::acquire(broker, keys, wait, LeasePlan::new(args)).await;
@@ -171,7 +171,7 @@ fn describe_loss(loss: &Loss, is_renewed: bool) -> String {
     } else if reason == LossReason::TimeLimit && is_renewed {
         format!("{expiring}; the --keep limit was reached")
     } else if reason == LossReason::TimeLimit {
-        format!("{expiring}; increase --lease, or omit it to auto-renew the lease")
+        format!("{expiring}; increase --lease, or omit --keep to auto-renew the lease")
     } else {
         format!("{expiring}; {message}")
     }

@@ -36,7 +36,7 @@ impl LeasePlan {
             grace: Grace::new(args.grace, args.request.lease),
             loss_signal: args.loss_signal,
             leave_background: args.leave_background,
-            keep: args.keep(),
+            keep: args.keep,
             min_hold: args.hold_at_least.unwrap_or_default(),
             min_remaining: args.request.min_remaining.unwrap_or_default(),
             limit: args.request.limit(),

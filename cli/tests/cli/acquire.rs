@@ -45,7 +45,7 @@ fn lock_is_released_if_the_grant_cannot_be_printed() {
     for flag in ["--json", "--human", "--token-only"] {
         let run = shell(&server, script).args(["sh", flag]).run();
         assert!(run.stderr.ends_with("\n71\n"), "{run:?}");
-        ticketing(&server).run_with(["lock", "k", "--wait", "0", "--", "true"]).expect(0);
+        ticketing(&server).run_with(["hold", "k", "--wait", "0", "--", "true"]).expect(0);
     }
 }
 

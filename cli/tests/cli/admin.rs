@@ -95,12 +95,12 @@ fn show_names_a_stuck_job_and_the_key_that_it_waits_for() {
     let mut blocker = Raw::open_extended(server.addr());
     blocker.acquire("z", 1, 0, 250);
     blocker.read();
-    let _jobs = [("hold", 1), ("lock", 2)].map(|(verb, waiters)| {
+    let _jobs = [("a", 1), ("b", 2)].map(|(key, waiters)| {
         let args =
-            [verb, verb, "--key=z", "--wait", "100", "--lease", "200", "--", "/bin/sh", "-c", "secret"];
+            ["hold", key, "--key=z", "--wait", "100", "--lease", "200", "--", "/bin/sh", "-c", "secret"];
         let job = ticketing(&server).args(args).start();
         wait_for_queue(&mut blocker, "z", waiters);
-        let show = ["show", verb, "--human", "--admin", &server.admin_addr().to_string()];
+        let show = ["show", key, "--human", "--admin", &server.admin_addr().to_string()];
         let shown = bare().run_with(show).expect(0).stdout;
         for part in [" sh@", &format!("[{}] at ", job.pid().as_raw_nonzero()), "holder waits for  z ("] {
             assert!(shown.contains(part) && !shown.contains("secret"), "{part}: {shown}");

@@ -228,7 +228,7 @@ pub(crate) fn wait_gone(pid: &str) {
     wait_until(&format!("process {pid} exits"), TIMEOUT, || state(pid).is_none());
 }
 
-/// Returns the PID of the guard of a running `ticketing lock`.
+/// Returns the PID of the guard of a running `ticketing hold`.
 pub(crate) fn guard_of(running: &Running) -> String {
     let supervisor = running.pid().as_raw_pid().to_string();
     let parent = format!("\nPPid:\t{supervisor}\n");

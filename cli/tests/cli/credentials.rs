@@ -41,7 +41,7 @@ fn a_holder_survives_a_faulty_rotation_and_reports_a_revocation() {
     let hold = |name: &str, lease_secs: u8| {
         let script = format!("echo held > {name}; while [ -e {name} ]; do sleep 0.02; done");
         let holder =
-            client(&format!("lock shop/{name} --lease {lease_secs} --keep 600 -- sh -c")).arg(script).start();
+            client(&format!("hold shop/{name} --lease {lease_secs} --keep 600 -- sh -c")).arg(script).start();
         first_line(&file(name));
         holder
     };

@@ -10,9 +10,9 @@ use crate::common::{CommandRunExt as _, Fault, at, faulty_server, ticketing, unu
 fn commands(deadline: &str) -> [Vec<&str>; 5] {
     [
         "acquire k --wait 1h --deadline T",
-        "lock k --wait 1h --deadline T -- true",
-        "lock k --wait 1h --deadline T --hold-at-least 5 -- true",
-        "lock a --key k --wait 1h --deadline T -- true",
+        "hold k --wait 1h --deadline T -- true",
+        "hold k --wait 1h --deadline T --hold-at-least 5 -- true",
+        "hold a --key k --wait 1h --deadline T -- true",
         "elect k --value v --deadline T -- true",
     ]
     .map(|line| line.split(' ').map(|word| if word == "T" { deadline } else { word }).collect())
@@ -34,7 +34,7 @@ fn deadline_ends_the_wait_for_a_frozen_server_and_leaves_nothing_held() {
     }
     server.signal(Signal::CONT);
     holder.release_held("k", token);
-    ticketing(&server).run_with("lock a --key k --wait 15 --deadline 1000w -- true".split(' ')).expect(0);
+    ticketing(&server).run_with("hold a --key k --wait 15 --deadline 1000w -- true".split(' ')).expect(0);
 }
 
 #[test]
@@ -56,7 +56,7 @@ fn hold_reports_a_frozen_server_as_an_outage() {
 #[test]
 fn unanswered_attempt_without_a_wait_is_not_a_timeout() {
     at(faulty_server(Fault::StaySilent))
-        .run_with("lock k --lease 60 --wait 0 --deadline 1 -- true".split(' '))
+        .run_with("hold --keep 0 k --lease 60 --wait 0 --deadline 1 -- true".split(' '))
         .expect(104);
 }
 
@@ -72,7 +72,7 @@ fn deadline_without_a_server_or_below_zero_fails() {
 #[test]
 fn deadline_of_zero_blames_neither_the_server_nor_a_holder() {
     let server = Server::start(&[]);
-    for command in ["hold k", "lock a --key b", "elect k --value v"] {
+    for command in ["hold k", "hold a --key b", "elect k --value v"] {
         for (wait, code) in [(0, 104), (5, 102)] {
             let line = format!("{command} --wait {wait} --deadline 0 -- true");
             let text = ticketing(&server).run_with(line.split(' ')).expect(code).stderr;

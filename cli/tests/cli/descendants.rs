@@ -72,7 +72,7 @@ fn check_every_ending(flags: &str) {
         echo $$ > wrapper; while [ -e wrapper ]; do sleep 0.01; done; exit 3"
     );
     for (ending, code) in [("failure", 3), ("revoked", 106), ("killed", 137), ("paused", 106)] {
-        let service = Service::start(&server, &format!("lock {ending} --grace 0.2 {flags}"), &script);
+        let service = Service::start(&server, &format!("hold {ending} --grace 0.2 {flags}"), &script);
         let steps = ["orphan", "child"].map(|name| service.line(name));
         match ending {
             "failure" => {
@@ -99,11 +99,11 @@ fn stop_and_loss_signals_reach_other_groups() {
     let server = Server::start(&[]);
     let script = r#"timeout 1h sh -c 'trap "trap \"\" TERM; sleep 1; echo > drained; exit" TERM
         echo > ready; while [ -e ready ]; do sleep 0.1; done'; :"#;
-    let stopped = Service::start(&server, "lock stopped", script);
-    let expiring = Service::start(&server, "lock expiring --lease 250 --grace 246", script);
+    let stopped = Service::start(&server, "hold stopped", script);
+    let expiring = Service::start(&server, "hold --keep 0 expiring --lease 250 --grace 246", script);
     stopped.line("ready");
     stopped.running.signal(Signal::TERM);
-    ticketing(&server).run_with(["lock", "stopped", "--", "true"]).expect(0);
+    ticketing(&server).run_with(["hold", "stopped", "--", "true"]).expect(0);
     assert!(stopped.dir.path().join("drained").exists());
     stopped.running.finish().expect(143);
     expiring.line("drained");
@@ -117,7 +117,7 @@ fn groups_that_are_created_during_a_signal_do_not_survive() {
     let script =
         "for n in $(seq 200); do (timeout 100 sleep 100 &); [ $n = 10 ] && echo > busy; done; exec sleep 100";
     for (key, signal, code) in [("a", Signal::TERM, 143), ("b", Signal::KILL, 137)] {
-        let service = Service::start(&server, &format!("lock {key} --lease 250"), script);
+        let service = Service::start(&server, &format!("hold --keep 0 {key} --lease 250"), script);
         service.line("busy");
         service.running.signal(signal);
         service.running.finish().expect(code);
@@ -131,7 +131,7 @@ fn processes_of_the_calling_shell_are_not_signalled() {
     let server = Server::start(&[]);
     let script = format!(
         r#"{STEP}; (step sibling & until [ -e ready ]; do sleep 0.01; done) > log 2>&1 & echo $! > parent
-        exec "$TICKETING" lock $0 -- sh -c 'echo > ready; exec sleep 600'"#
+        exec "$TICKETING" hold $0 -- sh -c 'echo > ready; exec sleep 600'"#
     );
     for (key, signal, code) in [("a", Signal::TERM, 143), ("b", Signal::KILL, 137)] {
         let dir = tempfile::tempdir().unwrap();
@@ -151,16 +151,16 @@ fn processes_of_the_calling_shell_are_not_signalled() {
 fn nested_command_receives_one_stop_request() {
     let server = Server::start(&[]);
     // The inner `ticketing` ignores the signal, and so does not forward it.
-    let script = r#"env --ignore-signal=TERM "$TICKETING" lock inner -- env --default-signal sh -c '
+    let script = r#"env --ignore-signal=TERM "$TICKETING" hold inner -- env --default-signal sh -c '
         trap "echo >> got" TERM; echo > inner; while [ -e inner ]; do sleep 0.01; done'; :"#;
-    let forwarding = Service::start(&server, "lock outer", &script.replace("--ignore-signal=TERM", ""));
+    let forwarding = Service::start(&server, "hold outer", &script.replace("--ignore-signal=TERM", ""));
     forwarding.line("inner");
     forwarding.running.signal(Signal::TERM);
     forwarding.line("got");
     fs::remove_file(forwarding.dir.path().join("inner")).unwrap();
     forwarding.running.finish().expect(143);
 
-    let service = Service::start(&server, "lock outer", &format!("echo $$ > wrapper; {script}"));
+    let service = Service::start(&server, "hold outer", &format!("echo $$ > wrapper; {script}"));
     service.line("inner");
     service.running.signal(Signal::TERM);
     wait_gone(&service.line("wrapper"));
@@ -198,7 +198,7 @@ fn standby_reaps_the_daemons_of_earlier_terms() {
     wait_reaped(&daemon);
 }
 
-const SUBCOMMANDS: [&str; 3] = ["hold k", "lock k", "elect k --value v"];
+const SUBCOMMANDS: [&str; 2] = ["hold k", "elect k --value v"];
 
 /// Writes its PID to the file `job`, and runs until that is removed. SIGTERM only creates the file `term`.
 const JOB: &str =
@@ -324,7 +324,7 @@ fn daemon_survives_and_is_named_after_a_stop_or_a_loss() {
 #[ignore = "slow: outlasts the time that background processes get"]
 fn terminated_background_process_is_named_and_fails_a_successful_command() {
     let server = Server::start(&[]);
-    let cases = [("hold a", 0, 114), ("lock b", 7, 7), ("elect c --value v", 0, 114)];
+    let cases = [("hold a", 0, 114), ("hold b", 7, 7), ("elect c --value v", 0, 114)];
     // The handler needs the grace period.
     let job = r#"sh -c 'trap "sleep 0.1; echo > tidy; exit" TERM; echo $$ > job; sleep 600 & wait' &"#;
     let services = cases.map(|(args, code, _)| Service::start(&server, args, &format!("{job} exit {code}")));
@@ -341,7 +341,7 @@ fn terminated_background_process_is_named_and_fails_a_successful_command() {
 #[test]
 fn background_process_is_terminated_before_a_time_limit() {
     let server = Server::start(&[]);
-    for args in ["lock k --lease 4 --grace 1", "hold k --keep 3"] {
+    for args in ["hold k --lease 4 --keep 0 --grace 1", "hold k --keep 3"] {
         let service = Service::start(&server, args, "sleep 600 &");
         service.wait_log("--leave-background");
         service.running.finish().expect(114);
@@ -374,7 +374,7 @@ fn background_processes_are_left_on_request_only_after_the_command_finishes() {
         [ -e killed ] && kill -ALRM $$; exit 255";
     for (args, code) in [
         ("hold k", 255),
-        ("lock k --foreground", 255),
+        ("hold k --foreground", 255),
         ("elect k --value v", 255),
         ("hold k", 143),
         ("hold k", 106),

@@ -35,7 +35,7 @@ fn usage() {
     expect(|| at(unused_addr()), &["acquire", "k", "--secret-file", "/no/such/file"], 64, "usage");
     expect(bare, &["man", "no-such-page"], 64, "usage");
     for flag in ["--lease", "--keep"] {
-        let negative = at(unused_addr()).run_with(["lock", "k", flag, "-5", "--", "true"]).expect(64);
+        let negative = at(unused_addr()).run_with(["hold", "k", flag, "-5", "--", "true"]).expect(64);
         assert!(negative.stderr.contains("expected a duration in seconds"), "{negative:?}");
     }
 }
@@ -98,7 +98,7 @@ fn quiet_suppresses_only_the_timeout_message() {
     holder.take("k", 1, 60);
     for format in [&[][..], &["--json"], &["--human"]] {
         for command in [
-            &["lock", "k", "-q", "--wait", "0", "--", "true"][..],
+            &["hold", "k", "-q", "--wait", "0", "--", "true"][..],
             &["acquire", "k", "--quiet", "--wait", "0"],
         ] {
             let run = ticketing(&server).args(format).args(command).run().expect(102);
@@ -106,7 +106,7 @@ fn quiet_suppresses_only_the_timeout_message() {
         }
     }
     // Other failures are still reported.
-    let run = at(unused_addr()).run_with(["lock", "k", "--quiet", "--wait", "0", "--", "true"]).expect(104);
+    let run = at(unused_addr()).run_with(["hold", "k", "--quiet", "--wait", "0", "--", "true"]).expect(104);
     assert!(run.stderr.starts_with("ticketing: "), "{run:?}");
 }
 
@@ -126,7 +126,7 @@ fn indeterminate() {
 #[test]
 fn lost() {
     let server = Server::start(&[]);
-    let args = ["lock", "k", "--lease", "2", "--", "sleep", "1000"];
+    let args = ["hold", "--keep=0", "k", "--lease", "2", "--", "sleep", "1000"];
     let run = ticketing(&server).run_with(args).expect(106);
     assert_eq!(run.stdout, "");
     let mut command = ticketing(&server);
@@ -144,7 +144,8 @@ fn insufficient_lease() {
     let args = ["acquire", "k", "--lease", "10", "--min-remaining", "9.9499999"];
     expect(|| ticketing(&server), &args, 107, "insufficient_lease");
     // The lock was released. Also, no command starts if it would be terminated immediately.
-    let args = ["lock", "k", "--wait", "0", "--lease", "10", "--grace", "9.9499999", "--", "true"];
+    let args =
+        ["hold", "--keep=0", "k", "--wait", "0", "--lease", "10", "--grace", "9.9499999", "--", "true"];
     ticketing(&server).run_with(args).expect(107);
     ticketing(&server).run_with(["acquire", "k", "--wait", "0"]).expect(0);
 }
@@ -175,14 +176,14 @@ fn auth() {
     // A secret pasted from a web page, with an invisible character.
     let mut command = ticketing(&server);
     command.env("TICKETING_CLIENT_SECRET", "a shared\u{200b} secret of the tests");
-    let run = command.run_with(["lock", "k", "--", "true"]).expect(110);
+    let run = command.run_with(["hold", "k", "--", "true"]).expect(110);
     assert!(run.stderr.contains("invisible character at position 9: U+200B"), "{run:?}");
     assert!(!run.stderr.contains("shared"), "{run:?}");
 
     // The correct secret works from the environment and from a file. The file takes precedence.
     let mut command = ticketing(&server);
     command.env("TICKETING_CLIENT_SECRET", "a shared secret of the tests");
-    command.run_with(["lock", "k", "--", "true"]).expect(0);
+    command.run_with(["hold", "k", "--", "true"]).expect(0);
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("token");
     for content in [
@@ -194,7 +195,7 @@ fn auth() {
         fs::write(&file, content).unwrap();
         let mut command = wrong();
         command.arg("--secret-file").arg(&file);
-        let run = command.run_with(["-vv", "lock", "k", "--", "true"]).expect(0);
+        let run = command.run_with(["-vv", "hold", "k", "--", "true"]).expect(0);
         assert!(!run.stderr.contains("secret"), "{run:?}");
     }
 }
@@ -206,15 +207,8 @@ fn removed_names_of_the_secret_are_errors_that_name_the_replacement() {
         ("TICKETING_CLIENT_TOKEN", "to TICKETING_CLIENT_SECRET\n"),
         ("TICKETING_CLIENT_TOKEN_FILE", "to TICKETING_CLIENT_SECRET_FILE\n"),
     ] {
-        for command in ["hold", "lock"] {
-            let run =
-                ticketing(&server).env(name, "hunter2").run_with([command, "k", "--", "true"]).expect(64);
-            assert!(run.stderr.contains(replacement) && !run.stderr.contains("hunter2"), "{run:?}");
-        }
-    }
-    for line in ["--token-file f ping", "release k --token-file=f", "hold k --token-file f -- true"] {
-        let run = ticketing(&server).run_with(line.split(' ')).expect(64);
-        assert!(run.stderr.contains("use --secret-file"), "{run:?}");
+        let run = ticketing(&server).env(name, "hunter2").run_with(["hold", "k", "--", "true"]).expect(64);
+        assert!(run.stderr.contains(replacement) && !run.stderr.contains("hunter2"), "{run:?}");
     }
 }
 
@@ -222,7 +216,7 @@ fn removed_names_of_the_secret_are_errors_that_name_the_replacement() {
 fn server_list_may_end_with_a_comma() {
     let server = Server::start(&[]);
     let addr = server.addr();
-    for command in [&["ping"][..], &["lock", "k", "--", "true"]] {
+    for command in [&["ping"][..], &["hold", "k", "--", "true"]] {
         let mut with_comma = bare();
         with_comma.env("TICKETING_SERVERS", format!("{addr}, ")).run_with(command).expect(0);
         let mut doubled = bare();
@@ -238,16 +232,16 @@ fn ignored_variables_cause_a_warning() {
     let server = Server::start(&[]);
     let secret = "k3Jt9xQ2mZ7wP4vL";
     let run =
-        ticketing(&server).env("TICKETING_LEASE", "120").run_with(["lock", "k", "--", "true"]).expect(0);
+        ticketing(&server).env("TICKETING_LEASE", "120").run_with(["hold", "k", "--", "true"]).expect(0);
     assert!(run.stderr.contains("TICKETING_LEASE has no effect; use the flag --lease"), "{run:?}");
-    // No warning for the server's variables or those of an enclosing `ticketing lock`.
+    // No warning for the server's variables or those of an enclosing `ticketing hold`.
     for (name, value) in [
         ("TICKETING_DATA_DIR", "/var/lib/ticketing"),
         ("TICKETING_PEER_SECRET", secret),
         ("TICKETING_TOKEN", "1929438249810722816"),
         ("TICKETING_TLS", "0"),
     ] {
-        let run = ticketing(&server).env(name, value).run_with(["lock", "k", "--", "true"]).expect(0);
+        let run = ticketing(&server).env(name, value).run_with(["hold", "k", "--", "true"]).expect(0);
         assert_eq!(run.stderr, "", "{name}");
     }
 }
@@ -264,9 +258,9 @@ fn tls() {
         command.env("TICKETING_SERVERS", &addr);
         command
     };
-    at().run_with(["--tls-ca", root, "lock", "k", "--", "true"]).expect(0);
+    at().run_with(["--tls-ca", root, "hold", "k", "--", "true"]).expect(0);
     // Without TLS the server's greeting never arrives. The error must still suggest the cause.
-    let run = at().run_with(["lock", "k", "--wait", "2", "--", "true"]).expect(104);
+    let run = at().run_with(["hold", "k", "--wait", "2", "--", "true"]).expect(104);
     assert!(run.stderr.contains("check the port and whether it requires TLS"), "{run:?}");
     // Unknown CA; correct CA but wrong name; missing CA file.
     expect(at, &["--tls", "acquire", "k"], 111, "tls");
@@ -275,7 +269,7 @@ fn tls() {
     let ip = || ticketing(&server);
     expect(ip, &["--tls-ca", root, "acquire", "k"], 111, "tls");
     let mut command = ip();
-    command.run_with(["--tls-ca", root, "--tls-name", "localhost", "lock", "k", "--", "true"]).expect(0);
+    command.run_with(["--tls-ca", root, "--tls-name", "localhost", "hold", "k", "--", "true"]).expect(0);
 }
 
 #[test]
@@ -284,7 +278,7 @@ fn wrong_domain() {
     let other = "0123456789abcdef0123456789abcdef";
     expect(|| ticketing(&server), &["--expect-domain", other, "acquire", "k"], 112, "wrong_domain");
     let zeros = "0".repeat(32);
-    ticketing(&server).run_with(["--expect-domain", &zeros, "lock", "k", "--", "true"]).expect(0);
+    ticketing(&server).run_with(["--expect-domain", &zeros, "hold", "k", "--", "true"]).expect(0);
 }
 
 #[test]

@@ -12,7 +12,7 @@ fn silence(node: &Server, signal: Signal) {
     wait_until("the node has stopped", TIMEOUT, || matches!(state(&pid), Some('T') | None));
 }
 
-/// Signals the leader while `ticketing lock KEYS` waits for `k`. With `a --key k`, the CLI already holds `a`.
+/// Signals the leader while `ticketing hold KEYS` waits for `k`. With `a --key k`, the CLI already holds `a`.
 #[track_caller]
 fn expect_wait_survives_leader(signal: Signal, keys: &str) {
     let mut cluster = Cluster::steady(3, false);
@@ -21,7 +21,7 @@ fn expect_wait_survives_leader(signal: Signal, keys: &str) {
     let token = Raw::open(addr).take("k", 1, 250);
     let mut command = bare();
     command.env("TICKETING_SERVERS", cluster.clients());
-    command.arg("lock").args(keys.split(' '));
+    command.arg("hold").args(keys.split(' '));
     let waiting = command.args(["--wait", "60", "--", "echo", "granted"]).start();
     wait_for_queue(&mut Raw::open_extended(addr), "k", 1);
 
@@ -66,7 +66,7 @@ fn kept_lock_survives_a_leader_crash() {
     let (mut cluster, dir) = (Cluster::steady(3, false), tempfile::tempdir().unwrap());
     let mut command = bare();
     command.env("TICKETING_SERVERS", cluster.clients()).current_dir(&dir);
-    command.args("lock k --keep 1h --lease 15 -- sh -c".split(' '));
+    command.args("hold k --keep 1h --lease 15 -- sh -c".split(' '));
     let running = command.arg("echo > started; sleep 16").start();
     first_line(&dir.path().join("started"));
     cluster.kill(cluster.leader());
@@ -96,7 +96,9 @@ fn new_leader_knows_the_holders_client_names() {
     let holders = cases.map(|(name, _)| {
         let mut command = bare();
         command.env("TICKETING_SERVERS", cluster.clients());
-        command.args(["lock", name, "--client-name", name, "--lease", "250", "--", "sleep", "200"]).start()
+        command
+            .args(["hold", "--keep=0", name, "--client-name", name, "--lease", "250", "--", "sleep", "200"])
+            .start()
     });
     let show = |node: &Server, key: &str| {
         bare().run_with(["show", key, "--json", "--admin", &node.admin_addr().to_string()])
@@ -142,7 +144,7 @@ fn wait_started_during_an_election_succeeds() {
     cluster.kill(leader);
     let mut command = bare();
     command.env("TICKETING_SERVERS", clients);
-    command.run_with(["lock", "k", "--wait", "60", "--", "true"]).expect(0);
+    command.run_with(["hold", "k", "--wait", "60", "--", "true"]).expect(0);
 }
 
 /// The address list may predate the current leader. Clients discover it, so this is not an outage.
@@ -214,7 +216,7 @@ fn wait_survives_a_standalone_server_restart() {
     let server = Server::start(&[]);
     let addr = server.addr();
     Raw::open(addr).take("k", 1, 250);
-    let waiting = ticketing(&server).args(["lock", "k", "--wait", "60", "--", "true"]).start();
+    let waiting = ticketing(&server).args(["hold", "k", "--wait", "60", "--", "true"]).start();
     wait_for_queue(&mut Raw::open_extended(addr), "k", 1);
     server.kill();
     let _next = Server::builder().listen(addr).start();

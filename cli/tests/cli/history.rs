@@ -62,11 +62,7 @@ fn one_address_covers_the_cluster_and_a_transfer_leaves_no_gap() {
 fn a_job_that_ends_within_its_minimum_hold_is_not_reported_as_expired() {
     let server = Server::builder().admin().start();
     let address = server.addr().to_string();
-    for command in ["lock", "hold"] {
-        bare()
-            .run_with(["--server", &address, command, command, "--hold-at-least", "2", "--", "true"])
-            .expect(0);
-    }
+    bare().run_with(["--server", &address, "hold", "cli", "--hold-at-least", "2", "--", "true"]).expect(0);
     tokio::runtime::Runtime::new().unwrap().block_on(async {
         let (broker, lease) = (ticketing::TicketBroker::connect([&address]).unwrap(), Duration::from_secs(3));
         let ticket = broker.acquire("sdk", Duration::ZERO, lease).await.unwrap();
@@ -75,7 +71,7 @@ fn a_job_that_ends_within_its_minimum_hold_is_not_reported_as_expired() {
         ticket.release().await.unwrap();
         broker.close().await;
     });
-    for key in ["lock", "hold", "sdk"] {
+    for key in ["cli", "sdk"] {
         let mut hold = Value::Null;
         wait_until("the hold has ended", TIMEOUT, || {
             hold = page(&server, &[key])["holds"][0].clone();

@@ -1,4 +1,4 @@
-//! The rules of a hold, under each name, and the connection settings.
+//! The rules of a hold, and the connection settings.
 
 use std::io::{self, Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
@@ -36,8 +36,7 @@ fn loss_that_only_the_server_knows_of_fails_a_successful_command() {
         "hold e --key f --hold-at-least 1m",
         "hold g --keep 1h",
         "hold h --limit 2",
-        "lock i",
-        "lock j --lease 100",
+        "hold --keep 0 j --lease 100",
         "elect k --value v",
     ] {
         let line = format!("--json {args} -- sh -c");
@@ -79,7 +78,7 @@ fn lost_release_is_an_expiry_in_the_history() {
 fn server_without_renewal_is_rejected_before_the_command_starts() {
     let server = Server::start(&["--max-hold", "0"]);
     for addr in [faulty_server(Fault::GrantToAll), server.addr()] {
-        for args in ["hold k", "lock j --key k", "hold k --lease 9", "lock k --lease 9 --keep 1h"] {
+        for args in ["hold k", "hold j --key k", "hold k --lease 9", "hold k --lease 9 --keep 1h"] {
             let run = at(addr).run_with(format!("{args} -- echo started").split(' ')).expect(113);
             assert!(run.stdout.is_empty() && run.stderr.contains("extension 3"), "{run:?}");
         }
@@ -90,20 +89,19 @@ fn server_without_renewal_is_rejected_before_the_command_starts() {
 fn time_limit_within_the_lease_needs_no_renewal() {
     let server = Server::start(&["--max-hold", "0"]);
     for addr in [faulty_server(Fault::GrantToAll), server.addr()] {
-        for args in ["lock j --key k --lease 30", "lock k --keep 5", "hold k --keep 30"] {
+        for args in ["hold j --key k --keep 0", "hold k --keep 5", "hold k --keep 30"] {
             let run = at(addr).run_with(format!("{args} --wait 0 -- true").split(' ')).expect(0);
             assert_eq!(run.stderr, "", "{args}");
         }
-        for args in ["lock a --lease 2", "hold b --keep 0.1"] {
+        for args in ["hold a --lease 2 --keep 0", "hold b --keep 0.1"] {
             at(addr).run_with(format!("{args} -- sleep 600").split(' ')).expect(106);
         }
     }
 }
 
 /// Every subcommand that uses the client port.
-const CLIENTS: [&str; 9] = [
+const CLIENTS: [&str; 8] = [
     "hold k -- echo started",
-    "lock k -- echo started",
     "elect k --value v -- echo started",
     "acquire k",
     "renew k --token 1",
@@ -138,7 +136,7 @@ fn bad_setting_is_named_before_the_command_starts() {
 fn every_subcommand_reads_the_tls_variables() {
     let ca = Authority::new();
     let server = Server::builder().tls(&ca.issue("server", &["locks.test"])).start();
-    for (client, code) in CLIENTS.into_iter().zip([0, 0, 0, 0, 108, 108, 108, 0, 0]) {
+    for (client, code) in CLIENTS.into_iter().zip([0, 0, 0, 108, 108, 108, 0, 0]) {
         let mut command = ticketing(&server);
         command.env("TICKETING_TLS_CA", ca.root_file()).env("TICKETING_TLS_NAME", "locks.test");
         command.run_with(client.split(' ')).expect(code);

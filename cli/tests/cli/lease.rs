@@ -22,7 +22,7 @@ fn start_ignoring_signals(server: &Server, dir: &TempDir, lease: &str) -> common
     let mut command = ticketing(server);
     // SIGKILL is sent 1.6 s before lease expiry, and the guard's 0.8 s before: enough time to die
     // on a busy machine.
-    command.current_dir(dir).args(["lock", "k", "--lease", lease, "--grace", "8"]);
+    command.current_dir(dir).args(["hold", "--keep=0", "k", "--lease", lease, "--grace", "8"]);
     command.args(["--", "sh", "-c", IGNORE_SIGNALS]);
     let running = command.start();
     pids(dir);
@@ -37,7 +37,7 @@ fn pids(dir: &TempDir) -> [String; 2] {
 fn survivors(server: &Server, dir: &TempDir) -> String {
     let mut command = ticketing(server);
     command.current_dir(dir);
-    command.run_with(["lock", "k", "--wait", "30", "--", "sh", "-c", LIST_SURVIVORS]).expect(0).stdout
+    command.run_with(["hold", "k", "--wait", "30", "--", "sh", "-c", LIST_SURVIVORS]).expect(0).stdout
 }
 
 #[test]
@@ -60,10 +60,12 @@ fn command_can_exit_gracefully_on_sigterm() {
     command.current_dir(dir.path());
     // SIGTERM is sent after 2 s. SIGKILL would follow after 200 s, far beyond the deadline of
     // `run_with`. The exit code is 106 even though the command exits with 0.
-    command.run_with(["lock", "k", "--lease", "250", "--grace", "248", "--", "sh", "-c", script]).expect(106);
+    command
+        .run_with(["hold", "--keep=0", "k", "--lease", "250", "--grace", "248", "--", "sh", "-c", script])
+        .expect(106);
     assert_eq!(fs::read_to_string(dir.path().join("tidy")).unwrap(), "tidy\n");
     // Work that the command started elsewhere keeps the rest of the lease.
-    ticketing(&server).run_with(["lock", "k", "--wait", "0", "--", "true"]).expect(102);
+    ticketing(&server).run_with(["hold", "k", "--wait", "0", "--", "true"]).expect(102);
 }
 
 #[test]
@@ -73,7 +75,7 @@ fn stopped_command_is_terminated() {
     let dir = tempfile::tempdir().unwrap();
     let script = "echo $$ > inner; echo $$ > outer; kill -STOP $$";
     let mut command = ticketing(&server);
-    command.current_dir(dir.path()).args(["lock", "k", "--lease", "5", "--grace", "2"]);
+    command.current_dir(dir.path()).args(["hold", "--keep=0", "k", "--lease", "5", "--grace", "2"]);
     command.args(["--", "sh", "-c", script]);
     let running = command.start();
     pids(&dir);
@@ -100,7 +102,7 @@ fn guard_is_armed_before_the_command_starts() {
     for number in 0..30 {
         let dir = tempfile::tempdir().unwrap();
         let mut command = ticketing(&server);
-        command.current_dir(&dir).args(["lock", &format!("k{number}"), "--lease", "250"]);
+        command.current_dir(&dir).args(["hold", "--keep=0", &format!("k{number}"), "--lease", "250"]);
         let script = "echo $$ > outer; kill -KILL $PPID; while :; do sleep 0.01; done";
         let running = command.args(["--", "sh", "-c", script]).start();
         running.finish().expect(137);
@@ -128,12 +130,12 @@ fn command_never_runs_if_ticketing_is_killed_while_waiting() {
     let holder = {
         let mut command = ticketing(&server);
         command.current_dir(dir.path());
-        command.args(["lock", "k", "--", "sh", "-c", "echo > held; until [ -e stop ]; do sleep 0.01; done"]);
+        command.args(["hold", "k", "--", "sh", "-c", "echo > held; until [ -e stop ]; do sleep 0.01; done"]);
         command.start()
     };
     first_line(&dir.path().join("held"));
     let mut command = ticketing(&server);
-    command.current_dir(dir.path()).args(["lock", "k", "--", "touch", "ran"]);
+    command.current_dir(dir.path()).args(["hold", "k", "--", "touch", "ran"]);
     let waiting = command.start();
     let guard = guard_of(&waiting);
     waiting.signal(Signal::KILL);
@@ -141,7 +143,7 @@ fn command_never_runs_if_ticketing_is_killed_while_waiting() {
     wait_gone(&guard);
     fs::write(dir.path().join("stop"), "").unwrap();
     holder.finish().expect(0);
-    ticketing(&server).run_with(["lock", "k", "--wait", "20", "--", "true"]).expect(0);
+    ticketing(&server).run_with(["hold", "k", "--wait", "20", "--", "true"]).expect(0);
     assert!(!dir.path().join("ran").exists());
 }
 
@@ -152,7 +154,7 @@ fn guard_exits_with_the_command() {
     let dir = tempfile::tempdir().unwrap();
     let mut command = ticketing(&server);
     command.current_dir(dir.path());
-    command.args(["lock", "k", "--", "sh", "-c", "echo > held; until [ -e stop ]; do sleep 0.01; done"]);
+    command.args(["hold", "k", "--", "sh", "-c", "echo > held; until [ -e stop ]; do sleep 0.01; done"]);
     let running = command.start();
     first_line(&dir.path().join("held"));
     let guard = guard_of(&running);

@@ -4,6 +4,7 @@
 mod acquire;
 mod admin;
 mod bench;
+mod command;
 mod common;
 mod credentials;
 mod deadline;
@@ -15,7 +16,6 @@ mod flock;
 mod history;
 mod hold;
 mod lease;
-mod lock;
 mod manual;
 mod min_hold;
 mod mistakes;

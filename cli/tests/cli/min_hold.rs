@@ -11,10 +11,10 @@ use ticketing_test_support::{Raw, Server, Signal};
 use crate::common::{CommandRunExt as _, at, ticketing};
 use crate::service::Service;
 
-/// Runs `ticketing lock` with arguments that contain no spaces.
+/// Runs `ticketing hold` with arguments that contain no spaces.
 #[track_caller]
-fn lock(server: &Server, args: &str, code: i32) {
-    ticketing(server).arg("lock").run_with(args.split(' ')).expect(code);
+fn hold(server: &Server, args: &str, code: i32) {
+    ticketing(server).arg("hold").run_with(args.split(' ')).expect(code);
 }
 
 #[test]
@@ -25,7 +25,7 @@ fn short_job_on_three_hosts_with_skewed_clocks_runs_once() {
         let mut command = ticketing(&server);
         command
             .current_dir(&dir)
-            .args("lock nightly --quiet --wait 0 --hold-at-least 1m --lease 4m".split(' '));
+            .args("hold --keep 0 nightly --quiet --wait 0 --hold-at-least 1m --lease 4m".split(' '));
         let host = command.args(["--", "sh", "-c", "echo ran >> log; sleep 0.1"]).start();
         thread::sleep(Duration::from_secs(1));
         host
@@ -44,19 +44,19 @@ fn lock_expires_after_the_minimum_hold_not_the_lease() {
     let server = Server::start(&[]);
     thread::scope(|scope| {
         for (keys, rest, code) in [
-            ("succeeds", "--lease 250 -- true", 0),
+            ("succeeds", "--lease 250 --keep 0 -- true", 0),
             ("fails", "--lease 250 -- false", 1),
             ("kept", "--lease 250 --keep 1h -- true", 0),
             ("first --key second", "--lease 250 -- true", 0),
-            ("short-lease", "--lease 4 -- true", 0),
+            ("short-lease", "--lease 4 --keep 0 -- true", 0),
             ("short-lease-kept", "--lease 4 --keep 1h -- true", 0),
         ] {
             let server = &server;
             scope.spawn(move || {
                 let started = Instant::now();
-                lock(server, &format!("{keys} --hold-at-least 6 {rest}"), code);
+                hold(server, &format!("{keys} --hold-at-least 6 {rest}"), code);
                 let last = keys.rsplit(' ').next().unwrap();
-                lock(server, &format!("{last} --wait 30 -- true"), 0);
+                hold(server, &format!("{last} --wait 30 -- true"), 0);
                 assert!(started.elapsed() >= Duration::from_secs(6), "{keys}");
             });
         }
@@ -68,11 +68,11 @@ fn run_time_is_still_limited_by_the_lease_or_keep() {
     let server = Server::start(&[]);
     // The fixed lease ends early by the grace period of 1 s and the drift margin of 0.5%.
     let cases = [
-        ("plain --lease 10", 8950, "increase --lease"),
+        ("plain --lease 10 --keep 0", 8950, "increase --lease"),
         ("kept --lease 8 --keep 10", 10_000, "--keep limit"),
     ];
     let running = cases.map(|(args, ..)| {
-        ticketing(&server).args(format!("lock {args} --hold-at-least 6 -- sleep 600").split(' ')).start()
+        ticketing(&server).args(format!("hold {args} --hold-at-least 6 -- sleep 600").split(' ')).start()
     });
     thread::scope(|scope| {
         for (running, (_, millis, advice)) in running.into_iter().zip(cases) {
@@ -87,8 +87,8 @@ fn run_time_is_still_limited_by_the_lease_or_keep() {
 #[test]
 fn low_maximum_hold_time_does_not_shorten_the_minimum_hold() {
     let server = Server::start(&["--max-hold", "5"]);
-    lock(&server, "k --keep 1h --lease 3 --hold-at-least 100 -- true", 0);
-    lock(&server, "k --wait 8 -- true", 102);
+    hold(&server, "k --keep 1h --lease 3 --hold-at-least 100 -- true", 0);
+    hold(&server, "k --wait 8 -- true", 102);
 }
 
 #[test]
@@ -98,8 +98,8 @@ fn minimum_hold_of_several_locks_starts_at_the_last_grant() {
             scope.spawn(move || {
                 let (server, started) = (Server::start(&[]), Instant::now());
                 Raw::open(server.addr()).take("b", 1, 1);
-                lock(&server, &format!("a --key b --lease {lease} --hold-at-least 6 -- true"), 0);
-                lock(&server, "a -- true", 0);
+                hold(&server, &format!("a --key b --lease {lease} --hold-at-least 6 -- true"), 0);
+                hold(&server, "a -- true", 0);
                 assert!(started.elapsed() >= Duration::from_secs(1 + 6));
             });
         }
@@ -171,8 +171,8 @@ fn release_is_deferred_to_the_minimum_whatever_the_lease() {
             "hold b --key c",
             "hold d --shared",
             "hold e --lease 250",
-            "lock f --lease 250 --grace 100",
-            "lock g --keep 1h",
+            "hold --keep 0 f --lease 250 --grace 100",
+            "hold g --keep 1h",
         ] {
             let (started, line) = (Instant::now(), format!("{args} --hold-at-least {secs} -- false"));
             assert_eq!(ticketing(&server).run_with(line.split(' ')).expect(1).stderr, "");
@@ -187,13 +187,12 @@ fn release_is_deferred_to_the_minimum_whatever_the_lease() {
 fn minimum_above_the_maximum_hold_time_is_capped_with_a_warning() {
     for (max_hold, secs) in [("600", 600.0), ("20", 250.0)] {
         let server = Server::builder().admin().args(["--max-hold", max_hold]).start();
-        for (command, min_hold) in [("hold", "1h"), ("lock", "100000w")] {
-            let (started, args) =
-                (Instant::now(), [command, command, "--hold-at-least", min_hold, "--", "true"]);
+        for (key, min_hold) in [("a", "1h"), ("b", "100000w")] {
+            let (started, args) = (Instant::now(), ["hold", key, "--hold-at-least", min_hold, "--", "true"]);
             let run = ticketing(&server).run_with(args).expect(0);
             assert!(run.stderr.contains("--max-hold") && run.stderr.lines().count() == 1, "{run:?}");
             assert!(run.stderr.starts_with("ticketing: warning: minimum hold"), "{run:?}");
-            assert_finished_and_held(&server, command, started, secs);
+            assert_finished_and_held(&server, key, started, secs);
         }
     }
 }
@@ -202,7 +201,7 @@ fn minimum_above_the_maximum_hold_time_is_capped_with_a_warning() {
 fn server_without_deferrals_rejects_only_a_minimum_hold() {
     let proxy_target = Server::start(&[]);
     let server = without_deferrals(&proxy_target);
-    for (command, key) in [("hold", "a"), ("lock", "b"), ("lock --keep 1h", "c")] {
+    for (command, key) in [("hold", "a"), ("hold --keep 0", "b"), ("hold --keep 1h", "c")] {
         let run = |secs: u8| {
             let line = format!("{command} {key} --wait 5 --lease 250 --hold-at-least {secs} -- echo started");
             at(server).run_with(line.split(' '))
@@ -240,9 +239,9 @@ fn running_hold_has_its_full_lease_raised_to_the_minimum() {
 #[test]
 fn ls_and_show_mark_a_finished_job() {
     let server = Server::builder().admin().start();
-    lock(&server, "done --hold-at-least 1h -- true", 0);
-    lock(&server, "shared --shared --hold-at-least 1h -- true", 0);
-    lock(&server, "mixed --shared --hold-at-least 1h -- true", 0);
+    hold(&server, "done --hold-at-least 1h -- true", 0);
+    hold(&server, "shared --shared --hold-at-least 1h -- true", 0);
+    hold(&server, "mixed --shared --hold-at-least 1h -- true", 0);
     ticketing(&server).run_with("acquire mixed --shared --lease 250".split(' ')).expect(0);
     Raw::open(server.addr()).take("running", 1, 250);
     for (args, marks) in

@@ -10,45 +10,43 @@ use crate::common::{CommandRunExt as _, at, bare, ticketing, unused_addr, write_
 fn usage_errors_name_the_remedy() {
     const SEPARATOR: &str = "put `--` before the command";
     for (line, remedy) in [
-        ("lock k --lease 10m -- true", "--keep 600"),
-        ("lock k --lease 1d -- true", "--keep 86400"),
+        ("hold k --lease 10m --keep 0 -- true", "--keep 600"),
+        ("hold k --lease 1d --keep 0 -- true", "--keep 86400"),
         ("acquire k --lease 10m", "ticketing renew"),
-        ("lock k --grace 1m -- true", "--lease (30 s)"),
-        ("lock k --lease 5 --grace 4.99 -- true", "--grace (4.99 s)"),
-        ("lock k --min-remaining 2m -- true", "--lease (30 s)"),
-        ("lock k --wait 100000d -- true", "retry on exit code 102"),
+        ("hold k --grace 1m -- true", "--lease (30 s)"),
+        ("hold --keep 0 k --lease 5 --grace 4.99 -- true", "--grace (4.99 s)"),
+        ("hold k --min-remaining 2m -- true", "--lease (30 s)"),
+        ("hold k --wait 100000d -- true", "retry on exit code 102"),
         ("hold k --lease 10m -- true", "auto-renewed"),
         ("hold k --grace 16 -- true", "at most half of --lease (30 s)"),
-        ("hold k --keep 0 -- true", "omit it"),
-        ("hold -n k ./job.sh", SEPARATOR),
         ("hold a b -- true", "KEY --key KEY"),
-        ("hold -n k -- true", "--wait 0"),
+        ("lock k -- true", "unrecognized subcommand"),
         ("try-hold k -- true", "--wait 0"),
-        ("lock k ./job.sh", SEPARATOR),
-        ("lock k --wait 0 ./job.sh", SEPARATOR),
-        ("lock k --leas 5 ./job.sh", "similar argument"),
-        ("lock k ls -l", SEPARATOR),
-        ("lock -n k ./job.sh", SEPARATOR),
-        ("lock -n k ./job.sh", "--wait 0"),
-        ("lock -n k -- true", "--wait 0"),
-        ("lock k --nonblock -- true", "--wait 0"),
+        ("hold k ./job.sh", SEPARATOR),
+        ("hold k --wait 0 ./job.sh", SEPARATOR),
+        ("hold k --leas 5 ./job.sh", "similar argument"),
+        ("hold k ls -l", SEPARATOR),
+        ("hold -n k ./job.sh", SEPARATOR),
+        ("hold -n k ./job.sh", "--wait 0"),
+        ("hold -n k -- true", "--wait 0"),
+        ("hold k --nonblock -- true", "--wait 0"),
         ("acquire -n k", "--wait 0"),
-        ("lock -w 5 k -- true", "--wait DURATION"),
-        ("lock --timeout=5 k -- true", "--wait DURATION"),
-        ("lock --ttl 5 k -- true", "--lease DURATION"),
-        ("lock -xn k -- true", "exclusive by default"),
-        ("lock -s a --key b -- true", "multiple locks are always exclusive"),
-        ("lock k --limit 0 -- true", "1..=65535"),
-        ("lock k --limit 2 --shared -- true", "cannot be used with"),
+        ("hold -w 5 k -- true", "--wait DURATION"),
+        ("hold --timeout=5 k -- true", "--wait DURATION"),
+        ("hold --ttl 5 k -- true", "--lease DURATION"),
+        ("hold -xn k -- true", "exclusive by default"),
+        ("hold -s a --key b -- true", "multiple locks are always exclusive"),
+        ("hold k --limit 0 -- true", "1..=65535"),
+        ("hold k --limit 2 --shared -- true", "cannot be used with"),
         ("elect k --value= -- true", "the value is empty"),
         ("elect k --value v --grace 6 -- true", "at most half of --lease (10 s)"),
         ("watch k", "--watch"),
-        ("lock -u k", "ticketing release"),
-        ("lock -E 0 k -- true", "102"),
-        ("lock -o k -- true", "omit this flag"),
+        ("hold -u k", "ticketing release"),
+        ("hold -E 0 k -- true", "102"),
+        ("hold -o k -- true", "omit this flag"),
         ("hold --close k -- true", "use --leave-background"),
         ("elect k --value v --restart --leave-background -- true", "cannot be used with"),
-        ("lock k -c true", "-- sh -c"),
+        ("hold k -c true", "-- sh -c"),
         ("acquire k --keep 1h", "ticketing renew"),
         ("acquire k -- true", "ticketing hold"),
         ("release k 7", "--token TOKEN"),
@@ -59,7 +57,7 @@ fn usage_errors_name_the_remedy() {
         assert!(run.stderr.contains(remedy), "{line}: {run:?}");
     }
     // This flag belongs to `tail`, so the advice for flock's `-n` would mislead.
-    let run = at(unused_addr()).run_with("lock k tail -n 1".split(' ')).expect(64);
+    let run = at(unused_addr()).run_with("hold k tail -n 1".split(' ')).expect(64);
     assert!(run.stderr.contains(SEPARATOR) && !run.stderr.contains("--wait 0"), "{run:?}");
 }
 
@@ -84,7 +82,7 @@ fn unusable_command_is_explained_before_any_request() {
         ("MODE=fast", 127, "sh -c"),
         ("--wait", 127, "before the `--`"),
     ] {
-        let run = at(unused_addr()).current_dir(&dir).run_with(["lock", "k", "--", command]).expect(code);
+        let run = at(unused_addr()).current_dir(&dir).run_with(["hold", "k", "--", command]).expect(code);
         assert!(run.stderr.contains(remedy), "{run:?}");
     }
 }
@@ -92,7 +90,7 @@ fn unusable_command_is_explained_before_any_request() {
 #[test]
 fn command_without_a_separator_runs_nothing_even_if_it_contains_one() {
     let server = Server::start(&[]);
-    for subcommand in ["hold k", "lock k", "hold k --key j", "elect k --value v"] {
+    for subcommand in ["hold k", "hold k --key j", "elect k --value v"] {
         for words in ["ssh prod", "kubectl exec web", "other"] {
             let line = format!("{subcommand} {words} -- echo started");
             let run = ticketing(&server).run_with(line.split(' ')).expect(64);
@@ -108,9 +106,9 @@ fn any_name_maps_to_a_usable_key() {
         let key = ticketing::key_for(name);
         assert_eq!(bare().run_with(["key-for", name]).expect(0).stdout, format!("{key}\n"));
         assert_eq!(bare().run_with(["key-for", name, "--json"]).expect(0).json()["key"], key);
-        ticketing(&server).run_with(["lock", &key, "--", "true"]).expect(0);
+        ticketing(&server).run_with(["hold", &key, "--", "true"]).expect(0);
         if key != name {
-            let run = ticketing(&server).run_with(["lock", name, "--", "true"]).expect(64);
+            let run = ticketing(&server).run_with(["hold", name, "--", "true"]).expect(64);
             assert!(run.stderr.contains("ticketing key-for"), "{run:?}");
         }
     }

@@ -1,4 +1,4 @@
-//! `ticketing lock` with multiple keys: all or nothing.
+//! `ticketing hold` with multiple keys: all or nothing.
 
 use std::fs;
 
@@ -12,7 +12,7 @@ const PRINT: &str = "env | grep -E '^TICKETING_(KEY|TOKEN)' | LC_ALL=C sort";
 #[test]
 fn variables_are_numbered_in_command_line_order() {
     let server = Server::start(&[]);
-    let args = ["lock", "b", "--key", "a", "--lease", "9", "--", "sh", "-c", PRINT];
+    let args = ["hold", "--keep=0", "b", "--key", "a", "--lease", "9", "--", "sh", "-c", PRINT];
     let run = ticketing(&server).run_with(args).expect(0);
     let lines: Vec<_> = run.stdout.lines().map(|line| line.split_once('=').unwrap()).collect();
     let [("TICKETING_KEY_1", "b"), ("TICKETING_KEY_2", "a"), one, two] = lines[..] else { panic!("{run:?}") };
@@ -35,7 +35,7 @@ fn repeated_key_is_locked_once_and_keeps_its_numbers() {
         ),
         (&format!("a {many}"), "$TICKETING_TOKEN_2 = $TICKETING_TOKEN_41"),
     ] {
-        let script = format!(r#""$TICKETING" lock {keys} --wait 0 -- sh -uc 'test {condition}'"#);
+        let script = format!(r#""$TICKETING" hold {keys} --wait 0 -- sh -uc 'test {condition}'"#);
         assert_eq!(shell(&server, &script).run().expect(0).stderr, "");
     }
 }
@@ -48,7 +48,7 @@ fn variables_of_enclosing_locks_are_removed() {
         ("d --key e", &["KEY_1=", "KEY_2=", "TOKEN_1=", "TOKEN_2="]),
     ] {
         let script =
-            format!(r#""$TICKETING" lock a --key b --key c -- "$TICKETING" lock {inner} -- sh -c "{PRINT}""#);
+            format!(r#""$TICKETING" hold a --key b --key c -- "$TICKETING" hold {inner} -- sh -c "{PRINT}""#);
         let run = shell(&server, &script).run().expect(0);
         assert_eq!(run.stdout.lines().count(), names.len(), "{run:?}");
         for (line, name) in run.stdout.lines().zip(names) {
@@ -67,7 +67,7 @@ fn different_key_orders_do_not_deadlock() {
         let add = "count=$(cat count); sleep 0.01; echo $((count + 1)) > count";
         let rounds = "1 2 3 4 5 6 7 8 9 10";
         let script =
-            format!(r#"for round in {rounds}; do "$TICKETING" lock {keys} -- sh -c '{add}' || exit; done"#);
+            format!(r#"for round in {rounds}; do "$TICKETING" hold {keys} -- sh -c '{add}' || exit; done"#);
         shell(&server, &script).current_dir(dir.path()).start()
     };
     let scripts = ["a --key b --key c", "c --key b", "b --key a"].map(script);
@@ -82,13 +82,14 @@ fn partial_acquire_runs_nothing_and_releases_everything() {
     let server = Server::start(&[]);
     let taken = ticketing(&server).run_with(["acquire", "b", "--lease", "200"]).expect(0).json();
     let args = [
-        "lock", "a", "--key=b", "--key=c", "--wait", "1", "--lease", "200", "--json", "--", "echo", "it runs",
+        "hold", "--keep=0", "a", "--key=b", "--key=c", "--wait", "1", "--lease", "200", "--json", "--",
+        "echo", "it runs",
     ];
     let run = ticketing(&server).run_with(args).expect(102);
     let error: serde_json::Value = serde_json::from_str(&run.stderr).unwrap();
     assert_eq!((&*run.stdout, &error["error"], &error["key"]), ("", &"timeout".into(), &"b".into()));
     // A leaked lock would stay held for 200 s and make this wait time out.
-    ticketing(&server).run_with(["lock", "a", "--key=c", "--wait", "20", "--", "true"]).expect(0);
+    ticketing(&server).run_with(["hold", "a", "--key=c", "--wait", "20", "--", "true"]).expect(0);
     ticketing(&server).run_with(["release", "b", "--token", taken["token"].as_str().unwrap()]).expect(0);
 }
 
@@ -96,7 +97,7 @@ fn partial_acquire_runs_nothing_and_releases_everything() {
 fn invalid_key_sets_are_usage_errors() {
     let server = Server::start(&[]);
     for (keys, expected) in [(&["a", "--key", ""][..], "key 2"), (&["", "--key", "b"], "key 1")] {
-        let args = ["lock"].iter().chain(keys).chain(&["--", "echo", "it runs"]);
+        let args = ["hold"].iter().chain(keys).chain(&["--", "echo", "it runs"]);
         let run = ticketing(&server).run_with(args).expect(64);
         assert!(run.stdout.is_empty() && run.stderr.contains(expected), "{run:?}");
     }
@@ -107,18 +108,18 @@ fn locks_are_renewed_and_lost_together() {
     let server = Server::start(&[]);
     let dir = tempfile::tempdir().unwrap();
     let mut command = ticketing(&server);
-    command.current_dir(&dir).args(["lock", "a", "--key=b", "--keep", "1h", "--lease", "3", "--"]);
+    command.current_dir(&dir).args(["hold", "a", "--key=b", "--keep", "1h", "--lease", "3", "--"]);
     command.args(["sh", "-c", "echo $TICKETING_TOKEN_2 > token; sleep 600"]);
     let running = command.start();
     let token = first_line(&dir.path().join("token"));
     // The wait outlasts the lease, so it times out only if the lock is renewed.
-    ticketing(&server).run_with(["lock", "b", "--wait", "5", "--", "true"]).expect(102);
+    ticketing(&server).run_with(["hold", "b", "--wait", "5", "--", "true"]).expect(102);
     // Losing one lock terminates the command, and the other one expires.
     ticketing(&server).run_with(["release", "b", "--token", &token]).expect(0);
     let run = running.finish().expect(106);
     assert!(run.stderr.contains(r#"lost "b";"#) && run.stderr.contains("no longer held"), "{run:?}");
     assert!(!run.stderr.contains(r#""a""#), "{run:?}");
-    ticketing(&server).run_with(["lock", "a", "--key=b", "--wait", "20", "--", "true"]).expect(0);
+    ticketing(&server).run_with(["hold", "a", "--key=b", "--wait", "20", "--", "true"]).expect(0);
 }
 
 #[test]
@@ -133,7 +134,7 @@ fn messages_abbreviate_a_large_set() {
 fn a_single_attempt_does_not_suggest_a_longer_wait() {
     let server = Server::start(&[]);
     ticketing(&server).run_with(["acquire", "b"]).expect(0);
-    for line in ["hold a --key b --wait 0 -- true", "lock b --wait 0 -- true", "acquire b --wait 0"] {
+    for line in ["hold a --key b --wait 0 -- true", "hold b --wait 0 -- true", "acquire b --wait 0"] {
         let run = shell(&server, &format!(r#""$TICKETING" {line}"#)).start().finish().expect(102);
         assert!(!run.stderr.contains("increase"), "{run:?}");
     }

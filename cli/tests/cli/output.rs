@@ -46,7 +46,7 @@ fn unwritable_stdout_is_a_failure() {
 #[cfg_attr(not(target_os = "linux"), ignore = "requires /dev/full")]
 fn unwritable_stderr_is_not_a_failure() {
     let server = Server::start(&[]);
-    for (command, code) in [("ping", 0), ("lock k -- true", 0), ("release k --token 1", 108)] {
+    for (command, code) in [("ping", 0), ("hold k -- true", 0), ("release k --token 1", 108)] {
         let full = fs::File::options().write(true).open("/dev/full").unwrap();
         let (reader, broken_pipe) = io::pipe().unwrap();
         drop(reader);
@@ -61,8 +61,8 @@ fn unwritable_stderr_is_not_a_failure() {
 #[test]
 fn client_logs_only_with_verbose() {
     let server = Server::start(&[]);
-    assert_eq!(ticketing(&server).run_with(["lock", "k", "--", "true"]).expect(0).stderr, "");
-    assert_ne!(ticketing(&server).run_with(["-vv", "lock", "k", "--", "true"]).expect(0).stderr, "");
+    assert_eq!(ticketing(&server).run_with(["hold", "k", "--", "true"]).expect(0).stderr, "");
+    assert_ne!(ticketing(&server).run_with(["-vv", "hold", "k", "--", "true"]).expect(0).stderr, "");
 }
 
 #[test]

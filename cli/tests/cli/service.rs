@@ -80,7 +80,7 @@ fn command_drains_for_longer_than_its_lease() {
         ticketing(&server).run_with(["acquire", "k", "--wait", "0"]).expect(0);
     };
     thread::scope(|scope| {
-        for args in ["lock k --lease 6 --keep 1h", "elect k --lease 6 --value v"] {
+        for args in ["hold k --lease 6 --keep 1h", "elect k --lease 6 --value v"] {
             for is_wrapped in [false, true] {
                 scope.spawn(move || stop(args, is_wrapped));
             }
@@ -125,7 +125,7 @@ fn loss_ends_a_drain() {
     revoke(&server, "revoked");
     revoked.running.finish().expect(106);
 
-    let expiring = draining(&server, "lock k --lease 60 --grace 55 --loss-signal usr1");
+    let expiring = draining(&server, "hold --keep 0 k --lease 60 --grace 55 --loss-signal usr1");
     expiring.line("lost");
     expiring.running.finish().expect(106);
 }
@@ -133,7 +133,7 @@ fn loss_ends_a_drain() {
 #[test]
 fn guard_outlives_the_wrapper() {
     let server = Server::start(&[]);
-    let service = draining(&server, "lock k");
+    let service = draining(&server, "hold k");
     service.running.signal(Signal::KILL);
     // This also waits for every process that shares stdout.
     service.running.finish().expect(137);
@@ -146,9 +146,9 @@ fn kill_by_the_guard_is_a_loss_even_if_the_lease_is_valid() {
     let server = Server::start(&[]);
     let plain = |args| Service::start(&server, args, "echo $$ > wrapper; exec sleep 600");
     let services = [
-        (plain("lock a --lease 250"), "increase --lease"),
+        (plain("hold --keep 0 a --lease 250"), "increase --lease"),
         (plain("elect b --value v --lease 250"), "no renewal was confirmed"),
-        (draining(&server, "lock c --lease 250"), "increase --lease"),
+        (draining(&server, "hold --keep 0 c --lease 250"), "increase --lease"),
     ];
     for (service, reason) in services {
         service.fire_guard();
@@ -166,7 +166,7 @@ fn drain_while_ticketing_is_stopped_is_a_loss_only_if_the_guard_ends_it() {
             "trap 'echo > draining' TERM; (trap '' TERM; {child} echo $$ > wrapper)
             until [ -e stop ]; do sleep 0.1; done; exit 7"
         );
-        let service = Service::start(&server, &format!("lock {key} --lease 250"), &script);
+        let service = Service::start(&server, &format!("hold --keep 0 {key} --lease 250"), &script);
         let wrapper = service.line("wrapper");
         if is_forwarded {
             service.running.signal(Signal::TERM);
@@ -191,7 +191,7 @@ fn killed_guard_is_replaced() {
     let server = Server::builder().admin().start();
     ticketing(&server).run_with(["acquire", "k", "--lease", "250"]).expect(0);
     let script = "trap 'echo > forwarded' USR1; echo $$ > wrapper; while [ -e wrapper ]; do sleep 0.1; done";
-    let service = Service::start(&server, "lock k --wait 200 --lease 250", script);
+    let service = Service::start(&server, "hold --keep 0 k --wait 200 --lease 250", script);
     let kill_guard = || {
         let guard = guard_of(&service.running);
         send(&guard, Signal::KILL);
@@ -214,7 +214,7 @@ fn killed_guard_is_replaced() {
 fn delayed_guard_spares_a_command_whose_lease_was_renewed() {
     let server = Server::start(&[]);
     let script = "echo > ready; sleep 9; echo > renewed; until [ -e stop ]; do sleep 0.1; done";
-    let service = Service::start(&server, "lock k --lease 5 --keep 1h", script);
+    let service = Service::start(&server, "hold k --lease 5 --keep 1h", script);
     service.line("ready");
     let guard = guard_of(&service.running);
     send(&guard, Signal::STOP);
@@ -298,7 +298,7 @@ fn waiters_report_an_outage_and_follow_a_rotated_secret() {
     let server = Server::builder().secret(OLD).start();
     let addr = server.addr();
     Raw::open_with(addr, OLD.as_bytes(), false).take("k", 1, 250);
-    let waiters = ["elect k --value v", "elect k --value v --wait 200", "lock k --wait 1h"].map(|args| {
+    let waiters = ["elect k --value v", "elect k --value v --wait 200", "hold k --wait 1h"].map(|args| {
         Service::start(&server, &format!("{args} --secret-file {}", file.path().display()), "true")
     });
     wait_for_queue(&mut Raw::open_with(addr, OLD.as_bytes(), true), "k", 3);
@@ -319,7 +319,7 @@ fn waiters_report_an_outage_and_follow_a_rotated_secret() {
 #[test]
 fn restart_of_an_in_memory_server_terminates_every_holder() {
     let server = Server::start(&[]);
-    let holders = ["lock a", "lock b --key c", "lock d --keep 1h", "elect e --value v"]
+    let holders = ["hold a", "hold b --key c", "hold d --keep 1h", "elect e --value v"]
         .map(|args| Service::start(&server, &format!("{args} --lease 250"), "echo > ready; exec sleep 600"));
     for holder in &holders {
         holder.line("ready");

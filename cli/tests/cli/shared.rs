@@ -11,7 +11,7 @@ fn permits_have_a_generation_and_a_slot() {
     let first = acquire("2").expect(0);
     let generation = first.json()["token"].as_str().unwrap().to_owned();
     let print = ["sh", "-c", "echo $TICKETING_GENERATION $TICKETING_SHARE_SLOT ${TICKETING_SLOT-unset}"];
-    let run = ticketing(&server).args(["lock", "k", "--shared", "--"]).run_with(print).expect(0);
+    let run = ticketing(&server).args(["hold", "k", "--shared", "--"]).run_with(print).expect(0);
     assert_eq!(run.stdout, format!("{generation} 1 unset\n"));
 
     let second = acquire("3").expect(0).stdout;
@@ -50,7 +50,9 @@ fn operator_sees_the_modes_and_must_choose_a_holder_to_release() {
 fn forced_release_terminates_the_command_with_its_reason() {
     let server = Server::builder().admin().start();
     // No renewal is due before the test times out.
-    for line in ["lock a --lease 250", "lock b --lease 250 --keep 1h", "elect c --lease 250 --value v"] {
+    for line in
+        ["hold a --lease 250 --keep 0", "hold b --lease 250 --keep 1h", "elect c --lease 250 --value v"]
+    {
         let dir = tempfile::tempdir().unwrap();
         let mut command = ticketing(&server);
         command.current_dir(&dir).args(line.split(' '));

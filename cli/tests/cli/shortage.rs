@@ -20,7 +20,7 @@ fn set_shortage(service: &Service, is_short: bool) {
 fn command_continues_until_its_guard_can_be_replaced() {
     let server = Server::start(&[]);
     let script = "trap 'echo > forwarded' USR1; echo $$ > wrapper; while [ -e wrapper ]; do sleep 0.1; done";
-    let service = Service::start(&server, "lock k --lease 250", script);
+    let service = Service::start(&server, "hold --keep 0 k --lease 250", script);
     let command = service.line("wrapper");
     set_shortage(&service, true);
     send(&guard_of(&service.running), Signal::KILL);
@@ -37,7 +37,7 @@ fn command_continues_until_its_guard_can_be_replaced() {
 fn other_groups_are_stopped_without_descriptors() {
     let server = Server::start(&[]);
     let script = "timeout 1h sh -c 'echo > ready; while [ -e ready ]; do sleep 0.1; done'; :";
-    let service = Service::start(&server, "lock k --lease 250", script);
+    let service = Service::start(&server, "hold --keep 0 k --lease 250", script);
     service.line("ready");
     set_shortage(&service, true);
     service.running.signal(Signal::TERM);

@@ -1,4 +1,4 @@
-//! `ticketing lock` forwards signals to its command, and a signal cancels its wait.
+//! `ticketing hold` forwards signals to its command, and a signal cancels its wait.
 
 use std::fs;
 use std::net::TcpListener;
@@ -32,7 +32,7 @@ fn reload_signals_reach_only_the_service() {
     for is_wrapped in [false, true] {
         let script =
             if is_wrapped { format!("echo $$ > wrapper; ({service}) & wait") } else { service.into() };
-        let service = Service::start(&server, "lock k", &script);
+        let service = Service::start(&server, "hold k", &script);
         service.line("ready");
         service.line("service");
         if is_wrapped {
@@ -77,7 +77,7 @@ fn reload_signals_skip_a_wrapper_that_is_not_reaped_yet() {
                 while [ -e wrapper ]; do sleep 0.01; done) &
             until [ -e stop ]; do sleep 0.01; done; exit 7"
         );
-        let service = Service::start(&server, "lock k", &script);
+        let service = Service::start(&server, "hold k", &script);
         let wrapper = service.line("wrapper");
         service.running.signal(Signal::TERM);
         service.line("draining");
@@ -100,7 +100,7 @@ fn expect_forwarded(server: &Server, signal: Signal, name: &str, script: &str, p
     // The outer shell must survive to return the exit code.
     let script = format!("trap : {name}; {script}");
     let mut command = ticketing(server);
-    command.current_dir(dir.path()).args(["lock", "k", "--", "sh", "-c", &script, "sh", &listen]);
+    command.current_dir(dir.path()).args(["hold", "k", "--", "sh", "-c", &script, "sh", &listen]);
     let running = command.start();
     for who in processes {
         first_line(&dir.path().join(format!("{who}.ready")));
@@ -124,7 +124,7 @@ fn death_by_signal_follows_shell_convention() {
     ] {
         let ready = dir.path().join(format!("ready{code}"));
         let script = format!("echo > {}; exec sleep 1000", ready.display());
-        let running = ticketing(&server).args(["lock", "k", "--", "sh", "-c", &script]).start();
+        let running = ticketing(&server).args(["hold", "k", "--", "sh", "-c", &script]).start();
         first_line(&ready);
         running.signal(signal);
         assert_eq!(running.finish().expect(code).signal, killed_by, "{code}");
@@ -146,7 +146,7 @@ fn signal_cancels_the_wait_and_leaves_the_queue() {
         let dir = tempfile::tempdir().unwrap();
         let ran = dir.path().join("ran");
         let mut command = ticketing(&server);
-        command.args(["lock", "k", "--wait", "60", "--", "touch"]).arg(&ran);
+        command.args(["hold", "k", "--wait", "60", "--", "touch"]).arg(&ran);
         let waiting = command.start();
         wait_for_queue(&mut Raw::open_extended(server.addr()), "k", 1);
         waiting.signal(signal);
@@ -157,7 +157,7 @@ fn signal_cancels_the_wait_and_leaves_the_queue() {
     }
     // No waiter remains that could receive the lock.
     holder.release_held("k", token);
-    ticketing(&server).run_with(["lock", "k", "--wait", "0", "--", "true"]).expect(0);
+    ticketing(&server).run_with(["hold", "k", "--wait", "0", "--", "true"]).expect(0);
 }
 
 #[test]
@@ -167,7 +167,7 @@ fn ignored_signals_stay_ignored() {
     let dir = tempfile::tempdir().unwrap();
     // Ignore signals as `nohup` and a background job of a non-interactive shell do.
     let script = r#"trap "" HUP INT
-        exec "$TICKETING" lock k -- sh -c 'echo > ready; until [ -e stop ]; do sleep 0.01; done; exit 5'"#;
+        exec "$TICKETING" hold k -- sh -c 'echo > ready; until [ -e stop ]; do sleep 0.01; done; exit 5'"#;
     let running = shell(&server, script).current_dir(dir.path()).start();
     first_line(&dir.path().join("ready"));
     running.signal(Signal::HUP);
@@ -182,7 +182,7 @@ fn command_inherits_the_original_signal_state() {
     let server = Server::start(&[]);
     let print_masks = ["grep", "-E", "^Sig(Blk|Ign)", "/proc/self/status"];
     let directly = clean(Command::new(print_masks[0])).run_with(&print_masks[1..]).expect(0);
-    let run = ticketing(&server).args(["lock", "k", "--"]).args(print_masks).run().expect(0);
+    let run = ticketing(&server).args(["hold", "k", "--"]).args(print_masks).run().expect(0);
     assert_eq!(run.stdout, directly.stdout);
 }
 
@@ -194,7 +194,7 @@ fn stop_and_continue_reach_the_command() {
     assert!(Command::new("mkfifo").arg(dir.path().join("stop")).status().unwrap().success());
     let script = "echo $$ > pid; read line < stop; exit 5";
     let running =
-        ticketing(&server).current_dir(dir.path()).args(["lock", "k", "--", "sh", "-c", script]).start();
+        ticketing(&server).current_dir(dir.path()).args(["hold", "k", "--", "sh", "-c", script]).start();
     let pid = first_line(&dir.path().join("pid"));
     running.signal(Signal::TSTP);
     wait_until("the command has stopped", TIMEOUT, || state(&pid) == Some('T'));
@@ -222,7 +222,7 @@ fn a_signal_stops_every_command_that_is_pid_1() {
         "release k --token 1",
         "acquire k",
         "hold k -- true",
-        "lock k -- true",
+        "hold k -- true",
     ];
     for (command, signal) in commands.into_iter().flat_map(|it| [(it, Signal::TERM), (it, Signal::INT)]) {
         // It never responds, so the command keeps waiting.

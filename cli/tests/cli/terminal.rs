@@ -138,7 +138,7 @@ fn setup() -> (Server, Session) {
 #[test]
 fn interactive_command_gets_the_terminal() {
     let (_server, mut session) = setup();
-    session.enter(&format!("ticketing lock k -- {ASK}"), "ready");
+    session.enter(&format!("ticketing hold k -- {ASK}"), "ready");
     session.enter("hello", "got:hello");
     session.expect_code(0);
     // The shell gets the terminal back.
@@ -152,7 +152,7 @@ fn command_starts_in_the_foreground() {
     let (_server, mut session) = setup();
     // Fields 5 and 8 of /proc/PID/stat are the process group and the terminal's foreground group.
     let script = "read stat < /proc/$$/stat; set -- $stat; [ $5 = $8 ] && echo in front";
-    for args in ["lock k", "hold k", "elect k --value v"] {
+    for args in ["hold k", "elect k --value v"] {
         let line = format!("ticketing {args} -- sh -c '{script}'");
         for line in [format!("{line} | cat"), format!("({line}; :)"), line] {
             session.enter(&line, "in front");
@@ -323,17 +323,17 @@ fn script_regains_the_terminal_after_ticketing_is_killed() {
 #[cfg_attr(not(target_os = "linux"), ignore = "requires /proc")]
 fn command_starts_with_an_empty_signal_mask() {
     let (_server, mut session) = setup();
-    session.enter("ticketing lock k -- grep SigBlk /proc/self/status", "SigBlk:\t0000000000000000");
+    session.enter("ticketing hold k -- grep SigBlk /proc/self/status", "SigBlk:\t0000000000000000");
     session.expect_code(0);
 }
 
 #[test]
 fn ctrl_c_reaches_the_command() {
     let (_server, mut session) = setup();
-    session.enter("ticketing lock k -- sh -c 'echo ready; exec sleep 1000'", "ready");
+    session.enter("ticketing hold k -- sh -c 'echo ready; exec sleep 1000'", "ready");
     session.interrupt();
     session.expect_code(130);
-    session.line("ticketing lock k --wait 0 -- true");
+    session.line("ticketing hold k --wait 0 -- true");
     session.expect_code(0);
 }
 
@@ -359,7 +359,7 @@ fn ctrl_c_reaches_and_awaits_other_groups() {
     let step = r#"trap 'trap "" INT; sleep 1; echo drained; exit' INT; echo ready; while [ -e step ]; do sleep 0.1; done"#;
     std::fs::write(dir.path().join("step"), step).unwrap();
     session.enter(&format!("cd {}", dir.path().display()), "$ ");
-    session.enter("ticketing lock k -- sh -c 'read word; timeout 1h sh step & wait'\n", "ready");
+    session.enter("ticketing hold k -- sh -c 'read word; timeout 1h sh step & wait'\n", "ready");
     session.keys(CTRL_C);
     session.expect("drained");
     session.expect("$ ");
@@ -369,7 +369,7 @@ fn ctrl_c_reaches_and_awaits_other_groups() {
 #[test]
 fn ctrl_c_aborts_an_enclosing_script() {
     let (_server, mut session) = setup();
-    session.enter("sh -c 'ticketing lock k -- sh -c \"echo ready; exec sleep 1000\"; echo went-on'", "ready");
+    session.enter("sh -c 'ticketing hold k -- sh -c \"echo ready; exec sleep 1000\"; echo went-on'", "ready");
     session.interrupt();
     session.expect_code(130);
     assert!(!session.screen.lock().unwrap().contains("went-on"));
@@ -384,7 +384,7 @@ fn ctrl_c_aborts_bash_and_dash_scripts() {
     for shell in ["bash", "dash"] {
         for step in steps {
             let mut session = Session::start(&server);
-            session.enter(&format!("{shell} -c 'ticketing lock k -- {step}; echo went-on'"), "ready");
+            session.enter(&format!("{shell} -c 'ticketing hold k -- {step}; echo went-on'"), "ready");
             session.interrupt();
             session.expect_code(130);
             assert!(!session.screen.lock().unwrap().contains("went-on"), "{shell}: {step}");
@@ -398,7 +398,7 @@ fn ctrl_c_aborts_bash_and_dash_scripts() {
 fn command_that_handles_ctrl_c_sets_the_exit_code() {
     let (_server, mut session) = setup();
     let step = "sh -c \"trap \\\"exit 3\\\" INT; echo ready; while :; do sleep 0.01; done\"";
-    session.enter(&format!("bash -c 'ticketing lock k -- {step}; echo went-on:$?.'"), "ready");
+    session.enter(&format!("bash -c 'ticketing hold k -- {step}; echo went-on:$?.'"), "ready");
     session.keys(CTRL_C);
     session.expect("went-on:3.");
     session.expect_code(0);
@@ -407,7 +407,7 @@ fn command_that_handles_ctrl_c_sets_the_exit_code() {
 #[test]
 fn ctrl_z_stops_the_job_and_fg_continues_it() {
     let server = Server::start(&[]);
-    let command = "ticketing lock k -- sh -c 'echo ready; for n in 1 2; do read word; echo got:$word; done'";
+    let command = "ticketing hold k -- sh -c 'echo ready; for n in 1 2; do read word; echo got:$word; done'";
     let in_a_script = format!("sh -c \"{}; :\"", command.replace('$', "\\$"));
     for line in [command, &in_a_script] {
         let mut session = Session::start(&server);
@@ -426,7 +426,7 @@ fn ctrl_z_stops_the_job_and_fg_continues_it() {
 #[test]
 fn stopped_job_exits_when_its_terminal_closes() {
     let (server, mut session) = setup();
-    session.enter("ticketing lock k --lease 250 -- sh -c 'echo pid:$$.; exec cat'", "pid:");
+    session.enter("ticketing hold --keep 0 k --lease 250 -- sh -c 'echo pid:$$.; exec cat'", "pid:");
     // Once the command has the terminal, no pending SIGCONT can undo the Ctrl-Z.
     session.enter("hello", "hello");
     session.keys(CTRL_Z);
@@ -437,13 +437,13 @@ fn stopped_job_exits_when_its_terminal_closes() {
     common::wait_gone(&pid);
     // The lock was released too.
     let mut next = common::ticketing(&server);
-    next.run_with(["lock", "k", "--wait", "20", "--", "true"]).expect(0);
+    next.run_with(["hold", "k", "--wait", "20", "--", "true"]).expect(0);
 }
 
 #[test]
 fn ctrl_z_stops_a_command_that_does_not_use_the_terminal() {
     let (_server, mut session) = setup();
-    let command = "ticketing lock k -- sh -c 'echo ready >&2; while [ ! -e $0 ]; do sleep 0.01; done'";
+    let command = "ticketing hold k -- sh -c 'echo ready >&2; while [ ! -e $0 ]; do sleep 0.01; done'";
     let dir = tempfile::tempdir().unwrap();
     let stop = dir.path().join("stop");
     // With another stdin, the terminal is not lent.
@@ -458,7 +458,7 @@ fn ctrl_z_stops_a_command_that_does_not_use_the_terminal() {
 #[test]
 fn background_job_that_reads_the_terminal_stops_until_fg() {
     let (_server, mut session) = setup();
-    session.enter(&format!("ticketing lock k -- {ASK} &"), "ready");
+    session.enter(&format!("ticketing hold k -- {ASK} &"), "ready");
     // The shell reports the stop before its next prompt.
     wait_until("the job has stopped", TIMEOUT, || {
         session.line("jobs");
@@ -473,7 +473,7 @@ fn background_job_that_reads_the_terminal_stops_until_fg() {
 #[cfg_attr(not(target_os = "linux"), ignore = "requires GNU tools")]
 fn pipeline_gets_the_terminal_on_demand() {
     let (_server, mut session) = setup();
-    session.line("true | ticketing lock k -- timeout --foreground 1h sh -c 'echo ready >&2; read word < /dev/tty; echo got:$word' | cat");
+    session.line("true | ticketing hold k -- timeout --foreground 1h sh -c 'echo ready >&2; read word < /dev/tty; echo got:$word' | cat");
     session.expect("ready");
     session.enter("hello", "got:hello");
     session.expect_code(0);
@@ -484,7 +484,7 @@ fn terminal_modes_are_restored_after_a_kill() {
     let (_server, mut session) = setup();
     session.line("stty echo");
     session.line(
-        "ticketing lock k --lease 2 -- sh -c 'trap \"\" TERM; stty raw -echo; while :; do sleep 0.01; done'",
+        "ticketing hold --keep 0 k --lease 2 -- sh -c 'trap \"\" TERM; stty raw -echo; while :; do sleep 0.01; done'",
     );
     session.expect("command terminated: the lease");
     session.expect_code(106);
@@ -498,7 +498,7 @@ fn queue_position_is_shown() {
     let mut holder = Raw::open(server.addr());
     let token = holder.take("k", 1, 60);
     let mut session = Session::start(&server);
-    session.enter("ticketing lock k -- echo my turn", "waiting for \"k\": 1 of 1 in the queue");
+    session.enter("ticketing hold k -- echo my turn", "waiting for \"k\": 1 of 1 in the queue");
     holder.release_held("k", token);
     session.expect("my turn");
     session.expect_code(0);

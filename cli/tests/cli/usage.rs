@@ -14,9 +14,9 @@ fn generates_completions_and_man_pages() {
         assert!(run.stdout.contains("token-only"), "{shell}");
     }
     assert!(bare().run_with(["man"]).expect(0).stdout.contains("not_connected"));
-    assert!(bare().run_with(["man", "lock"]).expect(0).stdout.contains("TICKETING_TOKEN"));
+    assert!(bare().run_with(["man", "hold"]).expect(0).stdout.contains("TICKETING_TOKEN"));
     // The usage line matches `--help` once roff escapes are removed.
-    let page = bare().run_with(["man", "lock"]).expect(0).stdout.replace('\\', "");
+    let page = bare().run_with(["man", "hold"]).expect(0).stdout.replace('\\', "");
     assert!(page.contains("[OPTIONS] <KEY> -- <COMMAND>"), "{page}");
     let dir = tempfile::tempdir().unwrap();
     let mut command = bare();
@@ -27,7 +27,7 @@ fn generates_completions_and_man_pages() {
         .map(|entry| entry.unwrap().file_name().into_string().unwrap())
         .collect();
     pages.sort_unstable();
-    for page in ["", "-acquire", "-bench", "-completions", "-hold", "-lock", "-man", "-ping", "-release"] {
+    for page in ["", "-acquire", "-bench", "-completions", "-hold", "-man", "-ping", "-release"] {
         let name = format!("ticketing{page}.1");
         assert!(pages.contains(&name), "{pages:?}");
         let text = fs::read_to_string(dir.path().join("man1").join(name)).unwrap();
@@ -39,7 +39,7 @@ fn generates_completions_and_man_pages() {
 
 #[test]
 fn help_and_broken_pipes_exit_with_0() {
-    for args in [&["--help"][..], &["-h"], &["--version"], &["help", "lock"], &["lock", "--help"]] {
+    for args in [&["--help"][..], &["-h"], &["--version"], &["help", "hold"], &["hold", "--help"]] {
         let run = bare().run_with(args).expect(0);
         assert!(!run.stdout.is_empty() && run.stderr.is_empty(), "{run:?}");
     }

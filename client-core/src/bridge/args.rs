@@ -113,11 +113,9 @@ impl Config {
 options! {
     /// The arguments of an acquire, in seconds. See [`AcquireOptions`].
     pub struct AcquireArgs {
-        /// The call is a second name of `hold`, such as `lock`. It implies `hold`; see [`lock_keep`].
-        lock: bool = false, Flag;
         /// The call is a [`hold`](crate::TicketBroker::hold), which has its own default wait and lease, resolves its
         /// acquire, and is an auto-renewed block from its [claim](super::Call::claim) on.
-        hold: bool = lock, Flag;
+        hold: bool = false, Flag;
         /// The maximum time in the queue.
         wait: f64 = if hold { HoldOptions::WAIT } else { AcquireOptions::DEFAULT.wait }.as_secs_f64(), Seconds;
         /// The lease TTL, or `None` for the [default](AcquireArgs::lease_secs).
@@ -157,7 +155,7 @@ impl AcquireArgs {
     /// The lease, or its default.
     #[must_use]
     pub fn lease_secs(&self) -> f64 {
-        let default = if self.hold || self.lock { HoldOptions::LEASE } else { AcquireOptions::DEFAULT.lease };
+        let default = if self.hold { HoldOptions::LEASE } else { AcquireOptions::DEFAULT.lease };
         self.lease.unwrap_or(default.as_secs_f64())
     }
 
@@ -190,9 +188,8 @@ impl AcquireArgs {
 
     pub(super) fn check(self) -> Result<CheckedArgs, ErrorInfo> {
         let (wait, lease) = (seconds("wait", self.wait)?, seconds("lease", self.lease_secs())?);
-        let chosen_keep = self.keep.map(|keep| seconds("keep", keep)).transpose()?;
-        let keep = if self.lock { lock_keep(self.lease.is_some(), chosen_keep) } else { chosen_keep };
-        let is_hold = self.hold || self.lock;
+        let keep = self.keep.map(|keep| seconds("keep", keep)).transpose()?;
+        let is_hold = self.hold;
         let min_remaining = Some(seconds("min_remaining", self.min_remaining)?);
         let min_hold = seconds("hold_at_least", self.hold_at_least)?;
         let max_renewal_secs = is_hold.then(|| hold_renewal_secs(lease));
@@ -200,16 +197,9 @@ impl AcquireArgs {
         let limit = self.check_limit()?;
         let deadline = self.deadline.map(|deadline| seconds("deadline", deadline)).transpose()?;
         let policy = AcquirePolicy { resolve: self.resolve, deadline, is_hold, keep, max_renewal_secs };
-        let plan = StartPlan { keep: keep.map(Into::into), is_keep_implied: keep != chosen_keep, min_hold };
+        let plan = StartPlan { keep: keep.map(Into::into), min_hold };
         Ok(CheckedArgs { options: AcquireOptions { wait, lease, min_remaining }, limit, policy, plan })
     }
-}
-
-/// The time limit under a second name of `hold`, such as `lock`. There, a lease that the caller has given without
-/// `keep` is a limit, so it is not renewed.
-#[must_use]
-pub fn lock_keep(has_lease: bool, keep: Option<Duration>) -> Option<Duration> {
-    keep.or(has_lease.then_some(Duration::ZERO))
 }
 
 options! {

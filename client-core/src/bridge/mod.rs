@@ -70,7 +70,7 @@ pub mod fencing;
 pub use ticketing_protocol::limits::LEASE_SECS;
 pub use tracing::Level;
 
-pub use self::args::{AcquireArgs, CampaignArgs, Config, TlsConfig, check_schedule, lock_keep, seconds};
+pub use self::args::{AcquireArgs, CampaignArgs, Config, TlsConfig, check_schedule, seconds};
 pub use self::block::Ending;
 pub use self::call::{Call, Output};
 pub use self::client::Client;

@@ -59,8 +59,6 @@ pub(crate) struct AcquirePolicy {
 pub(crate) struct StartPlan {
     /// Without one, a `hold` is renewed without a limit, and any other ticket is not renewed.
     pub(crate) keep: Option<RenewalPlan>,
-    /// The holder has not chosen that limit, so it may still call `keep`.
-    pub(crate) is_keep_implied: bool,
     /// Counted from the grant.
     pub(crate) min_hold: Duration,
 }

@@ -136,7 +136,7 @@ impl Locks {
     #[doc(hidden)]
     pub async fn start(&self, keep: Option<RenewalPlan>, min_hold: Duration) -> Result<Kept, TicketError> {
         self.prepare(min_hold).await?;
-        let warning = self.deliver(&StartPlan { keep, is_keep_implied: false, min_hold })?;
+        let warning = self.deliver(&StartPlan { keep, min_hold })?;
         Ok(Kept { warning, ..Kept::new(self.holder().clone()) })
     }
 

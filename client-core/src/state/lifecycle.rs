@@ -308,7 +308,6 @@ impl Lifecycle {
             (self.stage, self.is_watched) = (LockStage::Running(0), true);
         }
         Ok(match plan.keep {
-            Some(keep) if plan.is_keep_implied => self.set_renewal(keep, now.time),
             Some(keep) => self.keep(keep, now.time),
             None => is_hold && self.renewal.is_none() && self.set_renewal(Duration::MAX.into(), now.time),
         })

@@ -1,4 +1,4 @@
-//! The rules that the bridge applies for every binding, in virtual time: second names, the end of a block, and
+//! The rules that the bridge applies for every binding, in virtual time: time limits, the end of a block, and
 //! garbage collection.
 
 use ticketing::bridge::{AcquireArgs, Client, Ending, ErrorCode, Handle, Request};
@@ -41,22 +41,20 @@ async fn loss(request: Request) -> Option<LossReason> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_second_name_renews_unless_it_has_only_a_lease() {
+async fn only_keep_limits_the_renewal_of_a_hold() {
     let time_limit = Some(LossReason::TimeLimit);
-    for (lease, keep, later_keep, expected) in [
-        (None, None, None, None),
-        (Some(10.0), None, None, time_limit),
-        (Some(10.0), Some(500.0), None, None),
-        (Some(10.0), None, Some(500.0), None),
-        (Some(1.0), None, Some(500.0), None),
-        (None, Some(40.0), None, time_limit),
+    for (lease, keep, expected) in [
+        (None, None, None),
+        (Some(10.0), None, None),
+        (Some(10.0), Some(0.0), time_limit),
+        (Some(10.0), Some(500.0), None),
+        (None, Some(40.0), time_limit),
     ] {
         let (_server, client) = start();
-        let block = acquire(&client, args(|it| (it.lock, it.lease, it.keep) = (true, lease, keep))).await;
-        sleep(millis(500)).await;
-        drop(later_keep.map(|up_to| block.keep(up_to).unwrap()));
+        let block = acquire(&client, args(|it| (it.hold, it.lease, it.keep) = (true, lease, keep))).await;
+        assert!(keep.is_none() || block.keep(500.0).is_err(), "the first time limit stands");
         sleep(secs(100)).await;
-        assert_eq!(loss(block.end(Ending::Returned)).await, expected, "{lease:?} {keep:?} {later_keep:?}");
+        assert_eq!(loss(block.end(Ending::Returned)).await, expected, "{lease:?} {keep:?}");
     }
 }
 

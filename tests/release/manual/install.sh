@@ -103,7 +103,7 @@ assert_stripped() {
 # check_binaries DIRECTORY: acquires a lock with the CLI and the server there. The server keeps running.
 check_binaries() {
     start_server "$1"
-    "$1/ticketing" --server "$address" lock report -- echo locked | grep -x locked
+    "$1/ticketing" --server "$address" hold report -- echo locked | grep -x locked
 }
 
 create_rust_project() {

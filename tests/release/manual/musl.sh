@@ -65,10 +65,10 @@ step "the server and the CLI are static"
 tar -C "$empty" --strip-components 1 -xzf "$dist"/ticketing-[0-9]*-$target.tar.gz
 in_root "$empty" / /bin/ticketing-server --data-dir "$project" 2>"$work/log" &
 await in_root "$empty" / /bin/ticketing ping
-# Only the guard process of `lock` needs /dev/null and /proc, which every container has.
+# Only the guard process of `hold` needs /dev/null and /proc, which every container has.
 mount --rbind /dev "$empty/dev"
 mount -t proc proc "$empty/proc"
-in_root "$empty" / /bin/ticketing lock report -- /bin/ticketing --version
+in_root "$empty" / /bin/ticketing hold report -- /bin/ticketing --version
 "$pages/deploy/release/try.sh" "$empty/bin"
 
 step "C, with musl's small thread stacks, fork, cancellation and exit handlers"

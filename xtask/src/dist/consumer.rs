@@ -104,7 +104,7 @@ impl Consumer {
         cargo::run(self.command(&format!("{bin}/ticketing-server")).arg("--version"))?;
         let script = format!("echo {ACQUIRED} $TICKETING_TOKEN");
         self.acquires(
-            self.command(&format!("{bin}/ticketing")).args(["lock", "k", "--", "sh", "-c", &script]),
+            self.command(&format!("{bin}/ticketing")).args(["hold", "k", "--", "sh", "-c", &script]),
         )
     }
 

@@ -143,7 +143,7 @@ impl Machines {
     #[track_caller]
     fn assert_lock_survived(&self, machine: &str) {
         self.run(machine, "ticketing --expect-domain $DOMAIN release held --token $TOKEN");
-        self.run(machine, "test $(ticketing lock held -- printenv TICKETING_TOKEN) -gt $TOKEN");
+        self.run(machine, "test $(ticketing hold held -- printenv TICKETING_TOKEN) -gt $TOKEN");
     }
 
     /// Starts to grow, with a plan that stalls because the disk of E fails.

@@ -163,7 +163,6 @@ impl<'a> Client<'a> {
                 "try": acquire.is_try,
                 "keep": acquire.keep.as_ref().map(|seconds| &seconds.0),
                 "hold": acquire.hold,
-                "lock": acquire.lock,
                 "unscoped": acquire.unscoped,
                 "wait": or_default(acquire.wait.as_ref(), acquire.hold),
                 "lease": or_default(acquire.lease.as_ref(), acquire.hold),
@@ -177,7 +176,6 @@ impl<'a> Client<'a> {
             Call::AcquireAll(acquire) => json!({
                 "keys": acquire.keys,
                 "hold": acquire.hold,
-                "lock": acquire.lock,
                 "unscoped": acquire.unscoped,
                 "wait": or_default(acquire.wait.as_ref(), acquire.hold),
                 "lease": or_default(acquire.lease.as_ref(), acquire.hold),

@@ -1,6 +1,5 @@
 #!/bin/bash
-# Runs command.sh under `ticketing lock` (argument `block`), `hold` (`block hold`) or `elect` (`term`), as the guide's
-# service does.
+# Runs command.sh under `ticketing hold` (argument `block`) or `elect` (`term`), as the guide's service does.
 set -u
 # shellcheck source-path=SCRIPTDIR
 source ./report.sh
@@ -16,10 +15,8 @@ stop() {
     exit 0
 }
 
-if [[ ${2-} == hold ]]; then
+if [[ $FORM == block ]]; then
     line=(hold "$KEY")
-elif [[ $FORM == block ]]; then
-    line=(lock "$KEY" --keep 1h)
 else
     line=(elect "$KEY" --value cli)
     # With --restart, the command cannot end the process.

@@ -246,8 +246,6 @@ pub(crate) struct AcquireCall {
     pub(crate) deadline: Option<Seconds>,
     /// Uses `hold`, to which only the given options are passed.
     pub(crate) hold: Option<bool>,
-    /// Uses the language's second name of `hold`.
-    pub(crate) lock: Option<bool>,
     /// Uses the form of `hold` that has no callback or scope.
     pub(crate) unscoped: Option<bool>,
     #[serde(rename = "try")]
@@ -273,8 +271,6 @@ pub(crate) struct AcquireAllCall {
     pub(crate) resolve: Option<bool>,
     pub(crate) deadline: Option<Seconds>,
     pub(crate) hold: Option<bool>,
-    /// Uses the language's second name of `hold`.
-    pub(crate) lock: Option<bool>,
     /// Uses the form of `hold` that has no callback or scope.
     pub(crate) unscoped: Option<bool>,
     #[serde(default)]

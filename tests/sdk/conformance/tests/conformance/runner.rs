@@ -8,7 +8,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use serde_json::{Map, Value, json};
-use ticketing::bridge::lock_keep;
 use ticketing::{
     AcquireOptions, CampaignOptions, ConnectionStatus, Domain, HoldOptions, KeyStatus, Leader, LossReason,
     Place, PortableGrant, TicketError, TlsOptions,
@@ -207,9 +206,7 @@ pub(crate) fn campaign_options(call: &Value) -> CampaignOptions {
 pub(crate) fn hold_options(call: &Value) -> HoldOptions {
     let given = |name| call.get(name).map(|_| seconds(call, name).unwrap()).into_iter();
     let options = given("wait").fold(HoldOptions::default(), HoldOptions::with_wait);
-    // Rust has no second name of `hold`.
-    let keep = lock_keep(call["lock"] == true && call.get("lease").is_some(), given("keep").next());
-    let options = keep.into_iter().fold(options, HoldOptions::with_keep);
+    let options = given("keep").fold(options, HoldOptions::with_keep);
     let options = given("hold_at_least").fold(options, HoldOptions::with_hold_at_least);
     let options = options.with_limit(call["limit"].as_u64().map_or(1, |limit| limit.try_into().unwrap()));
     given("lease").fold(options, HoldOptions::with_lease)

@@ -1,4 +1,4 @@
-//! `ticketing lock`: the command's environment, exit code and lock lifetime.
+//! `ticketing hold`: the command's environment, exit code and lock lifetime.
 
 use std::fs;
 use std::io::Write as _;
@@ -19,7 +19,7 @@ fn concurrent_scripts_exclude_each_other() {
     // A non-atomic read-modify-write: it loses updates without mutual exclusion.
     let script = r#"
         for turn in 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15; do
-            "$TICKETING" lock seat:12 -- sh -c '
+            "$TICKETING" hold seat:12 -- sh -c '
                 count=$(cat count); sleep 0.01; echo $((count + 1)) > count
                 echo "$TICKETING_TOKEN" >> tokens' || exit
         done"#;
@@ -41,7 +41,7 @@ fn concurrent_scripts_exclude_each_other() {
 fn command_receives_key_token_and_domain() {
     let server = Server::start(&[]);
     let print = "echo $TICKETING_KEY $TICKETING_TOKEN $TICKETING_DOMAIN";
-    let run = ticketing(&server).run_with(["lock", "seat:12", "--", "sh", "-c", print]).expect(0);
+    let run = ticketing(&server).run_with(["hold", "seat:12", "--", "sh", "-c", print]).expect(0);
     let words: Vec<&str> = run.stdout.split_whitespace().collect();
     let [key, token, domain] = words[..] else { panic!("{run:?}") };
     assert_eq!((key, domain), ("seat:12", "00000000000000000000000000000000"));
@@ -51,7 +51,7 @@ fn command_receives_key_token_and_domain() {
 #[test]
 fn nested_lock_exports_its_own_key() {
     let server = Server::start(&[]);
-    let script = r#""$TICKETING" lock outer -- "$TICKETING" lock inner -- printenv TICKETING_KEY"#;
+    let script = r#""$TICKETING" hold outer -- "$TICKETING" hold inner -- printenv TICKETING_KEY"#;
     assert_eq!(shell(&server, script).run().expect(0).stdout, "inner\n");
 }
 
@@ -61,7 +61,9 @@ fn unknown_domain_is_not_inherited() {
     let addr = faulty_server(Fault::GrantToAll);
     let mut command = at(addr);
     command.env("TICKETING_DOMAIN", "of another lock");
-    command.run_with(["lock", "k", "--lease", "60", "--", "printenv", "TICKETING_DOMAIN"]).expect(1);
+    command
+        .run_with(["hold", "--keep=0", "k", "--lease", "60", "--", "printenv", "TICKETING_DOMAIN"])
+        .expect(1);
 }
 
 #[test]
@@ -70,18 +72,18 @@ fn returns_the_commands_exit_code() {
     for (script, code) in
         [("exit 0", 0), ("exit 7", 7), ("exit 255", 255), ("kill -KILL $$", 137), ("kill -TERM $$", 143)]
     {
-        let run = ticketing(&server).run_with(["lock", "k", "--", "sh", "-c", script]).expect(code);
+        let run = ticketing(&server).run_with(["hold", "k", "--", "sh", "-c", script]).expect(code);
         assert_eq!((&*run.stdout, &*run.stderr), ("", ""), "{script}");
     }
     // A real-time signal, which has no name.
-    ticketing(&server).run_with(["lock", "k", "--", "sh", "-c", "kill -40 $$"]).expect(168);
+    ticketing(&server).run_with(["hold", "k", "--", "sh", "-c", "kill -40 $$"]).expect(168);
 }
 
 #[test]
 fn command_inherits_the_standard_streams() {
     let server = Server::start(&[]);
     let mut command = ticketing(&server);
-    command.args(["--json", "lock", "k", "--", "sh", "-c", "cat; echo oops >&2"]).stdin(Stdio::piped());
+    command.args(["--json", "hold", "k", "--", "sh", "-c", "cat; echo oops >&2"]).stdin(Stdio::piped());
     let mut child = command.spawn().unwrap();
     child.stdin.take().unwrap().write_all(b"through\n").unwrap();
     let output = child.wait_with_output().unwrap();
@@ -92,7 +94,7 @@ fn command_inherits_the_standard_streams() {
 fn arguments_are_passed_unchanged() {
     let server = Server::start(&[]);
     let run = ticketing(&server)
-        .run_with(["lock", "k", "--", "printf", "[%s]", "two words", "--json", "$HOME", "", "--"])
+        .run_with(["hold", "k", "--", "printf", "[%s]", "two words", "--json", "$HOME", "", "--"])
         .expect(0);
     assert_eq!(run.stdout, "[two words][--json][$HOME][][--]");
 }
@@ -104,8 +106,8 @@ fn lock_is_held_during_the_command_and_released_afterwards() {
         let script = format!("\"$TICKETING\" lock k --wait 0 -- true; echo $?; {script}");
         let mut command = ticketing(&server);
         command.env("TICKETING", common::TICKETING);
-        assert_eq!(command.run_with(["lock", "k", "--", "sh", "-c", &script]).stdout, "102\n");
-        ticketing(&server).run_with(["lock", "k", "--wait", "0", "--", "true"]).expect(0);
+        assert_eq!(command.run_with(["hold", "k", "--", "sh", "-c", &script]).stdout, "102\n");
+        ticketing(&server).run_with(["hold", "k", "--wait", "0", "--", "true"]).expect(0);
     }
 }
 
@@ -119,7 +121,7 @@ fn background_processes_are_terminated_before_the_release() {
         until [ -e trapped ]; do sleep 0.01; done";
     let run = ticketing(&server)
         .current_dir(dir.path())
-        .run_with(["lock", "k", "--grace", "0.5", "--", "sh", "-c", &format!("{{ {script}; }} 2>&-")])
+        .run_with(["hold", "k", "--grace", "0.5", "--", "sh", "-c", &format!("{{ {script}; }} 2>&-")])
         .expect(114);
     let pids: Vec<&str> = run.stdout.split_whitespace().collect();
     assert_eq!(pids.len(), 2, "{run:?}");
@@ -148,7 +150,7 @@ fn daemon_outside_the_group_outlives_the_lock() {
     let dir = tempfile::tempdir().unwrap();
     let script = "setsid true || exit; setsid sh -c 'echo $$ > pid; exec sleep 1000' > log 2>&1 < /dev/null &
         until [ -s pid ]; do sleep 0.01; done";
-    ticketing(&server).current_dir(dir.path()).run_with(["lock", "k", "--", "sh", "-c", script]).expect(0);
+    ticketing(&server).current_dir(dir.path()).run_with(["hold", "k", "--", "sh", "-c", script]).expect(0);
     let pid = first_line(&dir.path().join("pid"));
     wait_until("the daemon sleeps", TIMEOUT, || state(&pid) == Some('S'));
     let daemon = rustix::process::Pid::from_raw(pid.parse().unwrap()).unwrap();
@@ -163,11 +165,11 @@ fn missing_command_is_reported_before_waiting() {
     fs::write(&plain, "not a program").unwrap();
     // No server is running: the lookup must fail before any request.
     let mut command = at(unused_addr());
-    let run = command.run_with(["lock", "k", "--", "no-such-command"]).expect(127);
+    let run = command.run_with(["hold", "k", "--", "no-such-command"]).expect(127);
     assert_eq!(run.stderr, "ticketing: no-such-command: command not found; nothing was locked\n");
-    at(unused_addr()).run_with(["lock", "k", "--", "./no/such/command"]).expect(127);
-    at(unused_addr()).run_with(["lock".as_ref(), "k".as_ref(), "--".as_ref(), plain.as_os_str()]).expect(126);
-    at(unused_addr()).run_with(["lock", "k", "--", "/"]).expect(127);
+    at(unused_addr()).run_with(["hold", "k", "--", "./no/such/command"]).expect(127);
+    at(unused_addr()).run_with(["hold".as_ref(), "k".as_ref(), "--".as_ref(), plain.as_os_str()]).expect(126);
+    at(unused_addr()).run_with(["hold", "k", "--", "/"]).expect(127);
 }
 
 #[test]
@@ -177,8 +179,8 @@ fn a_long_wait_warns_if_no_server_is_reachable() {
         "hold k -- true",
         "acquire k",
         "acquire k --wait 1h",
-        "lock k --wait 1h -- true",
-        "lock k --key l --wait 1h -- true",
+        "hold k --wait 1h -- true",
+        "hold k --key l --wait 1h -- true",
         "elect k --value v --wait 1h -- true",
         "elect k --value v -- true",
     ];
@@ -201,13 +203,13 @@ fn exec_failure_releases_the_lock() {
         let path = dir.path().join("command");
         write_program(&path, content);
         ticketing(&server)
-            .run_with(["lock".as_ref(), "k".as_ref(), "--".as_ref(), path.as_os_str()])
+            .run_with(["hold".as_ref(), "k".as_ref(), "--".as_ref(), path.as_os_str()])
             .expect(code);
-        ticketing(&server).run_with(["lock", "k", "--wait", "0", "--", "true"]).expect(0);
+        ticketing(&server).run_with(["hold", "k", "--wait", "0", "--", "true"]).expect(0);
     }
     let path = dir.path().join("script");
     write_program(&path, "echo ran\n");
-    let run = ticketing(&server).args(["lock", "k", "--"]).arg(&path).run().expect(126);
+    let run = ticketing(&server).args(["hold", "k", "--"]).arg(&path).run().expect(126);
     assert!(run.stderr.contains("#!/bin/sh"), "{run:?}");
 }
 
@@ -215,7 +217,7 @@ fn exec_failure_releases_the_lock() {
 fn exit_code_is_preserved_when_the_release_is_unconfirmed() {
     let server = Server::start(&[]);
     let kill = format!("kill -KILL {}", server.pid().as_raw_pid());
-    let run = ticketing(&server).run_with(["lock", "k", "--", "sh", "-c", &kill]).expect(0);
+    let run = ticketing(&server).run_with(["hold", "k", "--", "sh", "-c", &kill]).expect(0);
     assert!(run.stderr.contains("release not confirmed"), "{run:?}");
 }
 
@@ -246,17 +248,17 @@ fn invalid_input_is_rejected_before_any_request() {
         &["k", "--secret-file", "/no/such/file"],
     ] {
         let mut command = at(unused_addr());
-        command.arg("lock").args(args).arg("--").arg("touch").arg(&touched);
+        command.arg("hold").args(args).arg("--").arg("touch").arg(&touched);
         let run = command.run().expect(64);
         assert!(!run.stderr.is_empty() && run.stdout.is_empty(), "{run:?}");
     }
     assert!(!touched.exists());
-    at(unused_addr()).run_with(["lock", "k"]).expect(64);
-    at(unused_addr()).run_with(["lock", "k", "--"]).expect(64);
-    at(unused_addr()).run_with(["lock", "k", "true"]).expect(64);
-    at(unused_addr()).run_with(["lock"]).expect(64);
-    at(unused_addr()).run_with(["lock", "k", "--token", "secret", "--", "true"]).expect(64);
-    bare().run_with(["--server", "no port", "lock", "k", "--", "true"]).expect(64);
+    at(unused_addr()).run_with(["hold", "k"]).expect(64);
+    at(unused_addr()).run_with(["hold", "k", "--"]).expect(64);
+    at(unused_addr()).run_with(["hold", "k", "true"]).expect(64);
+    at(unused_addr()).run_with(["hold"]).expect(64);
+    at(unused_addr()).run_with(["hold", "k", "--token", "secret", "--", "true"]).expect(64);
+    bare().run_with(["--server", "no port", "hold", "k", "--", "true"]).expect(64);
     bare().run().expect(64);
 }
 
@@ -265,7 +267,9 @@ fn boundary_values_are_accepted() {
     let server = Server::start(&[]);
     for args in [["1", "0"], ["250", "255"], ["0.5", "0.1"], ["4m", "4m"], ["250s", "255s"], ["1", "24h"]] {
         let [lease, wait] = args;
-        ticketing(&server).run_with(["lock", "k", "--lease", lease, "--wait", wait, "--", "true"]).expect(0);
+        ticketing(&server)
+            .run_with(["hold", "--keep=0", "k", "--lease", lease, "--wait", wait, "--", "true"])
+            .expect(0);
     }
 }
 
@@ -275,14 +279,14 @@ fn command_never_runs_without_a_confirmed_grant() {
     let ran = marker.path().join("ran");
     for fault in [Fault::HangUp, Fault::StaySilent, Fault::GrantAnother] {
         let mut command = at(faulty_server(fault));
-        command.args(["lock", "k", "--lease", "60", "--wait", "1", "--", "touch"]).arg(&ran);
+        command.args(["hold", "--keep=0", "k", "--lease", "60", "--wait", "1", "--", "touch"]).arg(&ran);
         let run = command.run();
         assert_eq!(run.code, 105, "{fault:?}: {run:?}");
         assert!(!ran.exists(), "{fault:?}");
     }
     // Control: the same command runs when the response is a grant.
     let mut command = at(faulty_server(Fault::GrantToAll));
-    command.args(["lock", "k", "--lease", "60", "--wait", "1", "--", "touch"]).arg(&ran);
+    command.args(["hold", "--keep=0", "k", "--lease", "60", "--wait", "1", "--", "touch"]).arg(&ran);
     command.run().expect(0);
     assert!(ran.exists());
 }
@@ -291,7 +295,7 @@ fn command_never_runs_without_a_confirmed_grant() {
 fn closed_standard_descriptors_are_not_reused() {
     let server = Server::start(&[]);
     let command =
-        r#"echo out; echo error >&2; cat; "$TICKETING" lock k --wait 0 -- true; exit $(($? - 100))"#;
-    shell(&server, r#"exec "$TICKETING" -v lock k -- sh -c "$0" <&- >&- 2>&-"#).run_with([command]).expect(2);
+        r#"echo out; echo error >&2; cat; "$TICKETING" hold k --wait 0 -- true; exit $(($? - 100))"#;
+    shell(&server, r#"exec "$TICKETING" -v hold k -- sh -c "$0" <&- >&- 2>&-"#).run_with([command]).expect(2);
     ticketing(&server).run_with(["acquire", "k", "--wait", "0"]).expect(0);
 }
