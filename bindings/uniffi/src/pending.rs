@@ -1,6 +1,6 @@
 //! A submitted request, owned by a foreign object or future.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 
 use ticketing::bridge::{Call, ErrorCode, ErrorInfo, ForkGuard, Handle, Output, Request};
 
@@ -23,6 +23,8 @@ pub struct Pending {
     pub(crate) call: Call,
     /// An outcome that was claimed but not handed out. An error stays here, so that it can be verified.
     outcome: ForkGuard<Mutex<Option<Outcome>>>,
+    /// Auto-renewed locks that were returned to Ruby, which can lose them to a signal before it has stored them.
+    pub(crate) delivered: OnceLock<Handle>,
 }
 
 #[uniffi::export]
@@ -43,7 +45,7 @@ impl Pending {
     pub(crate) fn submit(request: Request) -> Self {
         // A forked child needs its own subscription.
         warnings::subscribe();
-        Self { call: request.submit(), outcome: ForkGuard::new(Mutex::new(None)) }
+        Self { call: request.submit(), outcome: ForkGuard::new(Mutex::new(None)), delivered: OnceLock::new() }
     }
 
     pub(crate) async fn join(&self) -> Result<(), ErrorInfo> {

@@ -84,11 +84,17 @@ pub(crate) const fn ending(has_failed: bool) -> Ending {
 impl Pending {
     fn response(&self) -> Response {
         match self.take() {
-            Ok(Output::Acquired(handle)) => Response::Acquired {
-                grants: handle.to_grants().into_iter().map(Grant::from).collect(),
-                is_set: handle.is_set(),
-                tickets: Arc::new(Tickets::new(handle)),
-            },
+            Ok(Output::Acquired(handle)) => {
+                // Any other lock expires. Its request can outlive the ticket, and must not delay its collection.
+                if handle.is_auto_renewed() {
+                    self.delivered.get_or_init(|| handle.clone());
+                }
+                Response::Acquired {
+                    grants: handle.to_grants().into_iter().map(Grant::from).collect(),
+                    is_set: handle.is_set(),
+                    tickets: Arc::new(Tickets::new(handle)),
+                }
+            }
             Ok(Output::Position(place)) => Response::Position { place: place.into() },
             Ok(Output::Status(status)) => Response::Status { status: status.into() },
             Ok(Output::Pending) => Response::Pending,
@@ -96,6 +102,15 @@ impl Pending {
             Ok(_) => Response::Done,
             Err(error) => error.into(),
         }
+    }
+
+    /// Cancels the request, and also releases auto-renewed locks that `response` has returned.
+    fn abandon(&self) -> Result<(), TicketError> {
+        self.cancel()?;
+        if let Some(handle) = self.delivered.get() {
+            handle.abandon();
+        }
+        Ok(())
     }
 
     fn is_complete(&self) -> bool {

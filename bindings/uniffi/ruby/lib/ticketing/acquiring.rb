@@ -11,8 +11,8 @@ module Ticketing
       @origin = origin
     end
 
-    # Blocks until the acquire completes, and yields its ticket, if any. Interrupts are deferred until the block has
-    # stored the ticket.
+    # Blocks until the acquire completes, and yields its ticket, if any. Interrupts other than a +trap+ handler are
+    # deferred until the block has stored the ticket.
     def claim # :nodoc:
       response = nil
       while response.nil? || response.pending?
@@ -35,6 +35,11 @@ module Ticketing
     def cancel
       Native.call { @native.cancel }
       nil
+    end
+
+    # Like #cancel, but also releases auto-renewed locks that an interrupted #claim has taken.
+    def abandon # :nodoc:
+      Native.call { @native.abandon }
     end
 
     private

@@ -66,6 +66,9 @@ module Ticketing
     # Neither a loss nor #close interrupts the block, so poll <tt>ticket.should_stop?</tt> between steps. The
     # block may release its ticket early, but not detach it.
     #
+    # An interrupt, including the exception of a +trap+ handler, ends the renewal wherever it arrives. If a handler
+    # raises just as the acquire is submitted, a later grant is left to expire instead of being released.
+    #
     # Raises NotHeld with a +loss_reason+ if the lock was lost, even if the block returned normally: its work may
     # have committed. Any other failed release only warns, and the block's own exception passes through, after a stop
     # request. Raises an error of #acquire without running the block, or Unsupported if the server does not renew
@@ -96,7 +99,8 @@ module Ticketing
     #
     # Timeout.timeout or Thread#raise can interrupt the caller before it has assigned the ticket, which would leave
     # the lock renewed. To allow interrupts only during the wait, assign the ticket within
-    # <tt>Thread.handle_interrupt(Object => :on_blocking) { … }</tt>.
+    # <tt>Thread.handle_interrupt(Object => :on_blocking) { … }</tt>. That does not defer a +trap+ handler, so
+    # use #hold if a handler can raise or exit.
     #
     # Raises ArgumentError if it is given a block, and otherwise the errors with which #hold fails to acquire.
     def unscoped_hold(key, wait: nil, lease: nil, min_remaining: nil, hold_at_least: nil, shared: false, limit: nil,

@@ -72,6 +72,11 @@ module Ticketing
       TicketingUniffi.direct_acquire(@id).cancel unless @is_granted
     end
 
+    # Also a method of TicketingUniffi::Tickets. It relies on no state in Ruby, which an interrupt may have left unset.
+    def abandon
+      C.is_owned(@id) ? TicketingUniffi.direct_tickets(@id).abandon : cancel
+    end
+
     def begin_verify(timeout)
       TicketingUniffi.direct_acquire(@id).begin_verify(timeout)
     end

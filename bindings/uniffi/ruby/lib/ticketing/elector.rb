@@ -70,12 +70,17 @@ module Ticketing
 
     # Starts the elector, yields it, and stops it when the block exits.
     def running
-      start
+      # If #start rejects an elector that is already running, this call must not stop it.
+      is_unstarted = @thread.nil?
       begin
+        start
         yield self
       ensure
-        @native.is_stopped ? join(nil) : stop
+        (@native.is_stopped ? join(nil) : stop) if is_unstarted && @thread
       end
+    ensure
+      # An interrupt can abort the inner clause.
+      @native.stop if is_unstarted && @thread && !@native.is_stopped
     end
 
     # The fencing token of the current term, or nil unless this candidate is the leader.

@@ -20,7 +20,7 @@ module Ticketing
       end
 
       # Defers interrupts so that the block can store its result. A lock or queue entry that is not yet
-      # assigned to a variable could not be released.
+      # assigned to a variable could not be released. Ruby still runs +trap+ handlers.
       def uninterruptible(&block)
         Thread.handle_interrupt(DEFER_ALL, &block)
       end

@@ -36,18 +36,13 @@ module Ticketing
         delivered = false unless block
         raise
       ensure
-        # An interrupt can also abort an `ensure` clause, so this one repeats what the inner one may have missed.
+        # An interrupt can also abort an `ensure` clause, and Ruby cannot defer a `trap` handler. So this clause repeats
+        # what the inner one may have missed, and is itself repeated if it is interrupted.
         begin
-          cancellation.unsubscribe(listener) if listener
+          is_clean = has_ended || clean_up(acquire, ticket, delivered, block)
         ensure
-          if ticket.nil?
-            # Has an effect only if the wait was interrupted.
-            acquire&.cancel
-          elsif !delivered
-            ticket.abandon
-          elsif block && !has_ended
-            ticket.discard
-          end
+          clean_up(acquire, ticket, delivered, block) unless is_clean
+          cancellation.unsubscribe(listener) if listener
         end
       end
 
@@ -58,6 +53,20 @@ module Ticketing
         return cancellation.check if cancellation.is_a?(Cancellation)
 
         raise TypeError, "cancellation must be a Ticketing::Cancellation, not #{cancellation.class}"
+      end
+
+      # Ends whatever an interrupted call has left. Idempotent, and returns true.
+      def clean_up(acquire, ticket, delivered, block)
+        if ticket.nil?
+          # The renewal starts when the grant is claimed, which is before Ruby has assigned the ticket.
+          acquire&.abandon
+        elsif !delivered
+          ticket.abandon
+        elsif block && !ticket.ended?
+          ticket.request_stop
+          ticket.discard
+        end
+        true
       end
 
       def end_block(ticket, has_failed)
