@@ -103,7 +103,7 @@ fn arguments_are_passed_unchanged() {
 fn lock_is_held_during_the_command_and_released_afterwards() {
     let server = Server::start(&[]);
     for script in ["exit 0", "exit 3", "kill -KILL $$"] {
-        let script = format!("\"$TICKETING\" lock k --wait 0 -- true; echo $?; {script}");
+        let script = format!("\"$TICKETING\" hold k --wait 0 -- true; echo $?; {script}");
         let mut command = ticketing(&server);
         command.env("TICKETING", common::TICKETING);
         assert_eq!(command.run_with(["hold", "k", "--", "sh", "-c", &script]).stdout, "102\n");

@@ -171,7 +171,7 @@ fn release_is_deferred_to_the_minimum_whatever_the_lease() {
             "hold b --key c",
             "hold d --shared",
             "hold e --lease 250",
-            "hold --keep 0 f --lease 250 --grace 100",
+            "hold f --keep=0 --lease 250 --grace 100",
             "hold g --keep 1h",
         ] {
             let (started, line) = (Instant::now(), format!("{args} --hold-at-least {secs} -- false"));

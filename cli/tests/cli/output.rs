@@ -33,7 +33,7 @@ fn unwritable_stdout_is_a_failure() {
             assert!(run.stderr.contains("No space left"), "{run:?}");
         }
     }
-    for command in ["--help", "--version", "help lock"] {
+    for command in ["--help", "--version", "help hold"] {
         shell(&server, &format!(r#""$TICKETING" {command} > /dev/full"#)).run().expect(71);
     }
     // The exit code of `release` reports the release itself, even if printing fails.
