@@ -19,8 +19,6 @@ final class Host {
     static final String KEY = System.getenv("KEY");
 
     private static final Duration LEASE = Duration.ofSeconds(Long.parseLong(System.getenv("LEASE")));
-    static final AcquireOptions OPTIONS =
-            AcquireOptions.defaults().withLease(LEASE).withKeep(Duration.ofHours(1));
     static final AcquireOptions HOLD = AcquireOptions.defaults().withLease(LEASE);
     static final CampaignOptions CAMPAIGN = CampaignOptions.defaults().withLease(LEASE);
 

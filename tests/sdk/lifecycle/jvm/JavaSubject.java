@@ -6,7 +6,7 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.stream.IntStream;
 
-/** The Java SDK. The argument is {@code block}, {@code hold}, {@code async} or {@code term}. */
+/** The Java SDK. The argument is {@code hold}, {@code async} or {@code term}. */
 final class JavaSubject {
     private static final TicketBroker BROKER = Host.connect();
 
@@ -15,27 +15,24 @@ final class JavaSubject {
         if (args[0].equals("term")) {
             lead();
         } else {
-            Host.reportOutcome("result", () -> args[0].equals("async") ? asyncBlock() : block(args[0].equals("hold")));
+            Host.reportOutcome("result", () -> args[0].equals("async") ? asyncBlock() : block());
             TicketBroker broker = Host.is("subtask") ? Host.connect() : BROKER;
             Host.reportOutcome("again", () -> broker.hold(Host.KEY + ".again", Ticket::token));
         }
         Thread.currentThread().join();
     }
 
-    private static Object block(boolean isHold) throws InterruptedException {
+    private static Object block() throws InterruptedException {
         Locks.Block<Object, RuntimeException> block = ticket -> {
             cancelOnGo(ticket::requestStop);
             return work(ticket, BROKER::close);
         };
-        return isHold ? BROKER.hold(Host.KEY, block, Host.HOLD) : Locks.withLock(BROKER, Host.KEY, Host.OPTIONS, block);
+        return BROKER.hold(Host.KEY, block, Host.HOLD);
     }
 
     private static Object asyncBlock() {
-        CompletableFuture<Object> result = Locks.withLockAsync(
-                BROKER,
-                Host.KEY,
-                Host.OPTIONS,
-                ticket -> CompletableFuture.supplyAsync(() -> work(ticket, BROKER::close)));
+        CompletableFuture<Object> result = BROKER.holdAsync(
+                Host.KEY, ticket -> CompletableFuture.supplyAsync(() -> work(ticket, BROKER::close)), Host.HOLD);
         cancelOnGo(() -> result.cancel(false));
         return result.join();
     }

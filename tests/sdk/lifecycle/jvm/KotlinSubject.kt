@@ -3,7 +3,6 @@ import io.github.ticketinglock.TicketBroker
 import io.github.ticketinglock.coroutines.coroutineElector
 import io.github.ticketinglock.coroutines.hold
 import io.github.ticketinglock.coroutines.runUntilStopped
-import io.github.ticketinglock.coroutines.withLock
 import java.util.concurrent.atomic.AtomicBoolean
 import kotlin.concurrent.thread
 import kotlin.system.exitProcess
@@ -16,13 +15,13 @@ import kotlinx.coroutines.launch
 import kotlinx.coroutines.runBlocking
 import kotlinx.coroutines.runInterruptible
 
-/** The Kotlin SDK. The argument is `block`, `hold` or `term`. */
+/** The Kotlin SDK. The argument is `hold` or `term`. */
 fun main(args: Array<String>) {
     val broker = Host.connect()
     val isTerm = args[0] == "term"
     val service =
         CoroutineScope(Dispatchers.Default).async {
-            if (isTerm) lead(broker) else block(broker, isHold = args[0] == "hold")
+            if (isTerm) lead(broker) else block(broker)
         }
     val shutdown =
         thread(start = false) {
@@ -42,9 +41,8 @@ fun main(args: Array<String>) {
     Thread.currentThread().join()
 }
 
-private suspend fun block(broker: TicketBroker, isHold: Boolean) {
-    val block: suspend CoroutineScope.(Ticket) -> Unit = { work(it) { broker.closeAsync().await() } }
-    if (isHold) broker.hold(Host.KEY, Host.HOLD, block) else broker.withLock(Host.KEY, Host.OPTIONS, block)
+private suspend fun block(broker: TicketBroker) {
+    broker.hold(Host.KEY, Host.HOLD) { work(it) { broker.closeAsync().await() } }
 }
 
 private suspend fun lead(broker: TicketBroker) {

@@ -3,16 +3,12 @@ package io.github.ticketinglock
 import io.github.ticketinglock.coroutines.coroutineElector
 import io.github.ticketinglock.coroutines.hold
 import io.github.ticketinglock.coroutines.tryHold
-import io.github.ticketinglock.coroutines.tryWithLock
-import io.github.ticketinglock.coroutines.withLock
 import kotlinx.coroutines.NonCancellable
 import kotlinx.coroutines.future.await
 import kotlinx.coroutines.runBlocking
 import kotlinx.coroutines.withContext
 
-/**
- * Runs `hold`, `withLock` and the elector as coroutines. For the other calls, a Kotlin program uses the Java client.
- */
+/** Runs `hold` and the elector as coroutines. For the other calls, a Kotlin program uses the Java client. */
 internal class KotlinConformanceTest : ConformanceTest() {
     override fun language() = "kotlin"
 
@@ -31,19 +27,6 @@ private class CoroutineSession : ConformanceSession() {
 
     override fun tryHold(broker: TicketBroker, key: String, options: AcquireOptions, block: Block) = runBlocking {
         broker.tryHold(key, options) { block.complete(it) } != null
-    }
-
-    override fun withLock(broker: TicketBroker, key: String, options: AcquireOptions, block: Block) = runBlocking {
-        broker.withLock(key, options) { block.complete(it) }
-    }
-
-    override fun withLock(broker: TicketBroker, keys: List<String>, options: AcquireOptions, block: Block) =
-        runBlocking {
-            broker.withLock(keys, options) { block.complete(it) }
-        }
-
-    override fun tryWithLock(broker: TicketBroker, key: String, options: AcquireOptions, block: Block) = runBlocking {
-        broker.tryWithLock(key, options) { block.complete(it) } != null
     }
 
     override fun elector(broker: TicketBroker, key: String, value: String, options: CampaignOptions, block: Block) =

@@ -15,11 +15,7 @@ public final class AcquireOptions {
     private static final Duration DEFAULT_LOCK_LEASE = Duration.ofSeconds(60);
 
     static {
-        HoldPreset.register((preset, options) -> switch (preset) {
-            case HOLD, TRY_HOLD -> forHold(preset == HoldPreset.TRY_HOLD, (AcquireOptions) options);
-            case WITH_LOCK -> ((AcquireOptions) options).forWithLock();
-            case TRY_WITH_LOCK -> ((AcquireOptions) options).forTryWithLock();
-        });
+        HoldPreset.register((preset, options) -> forHold(preset == HoldPreset.TRY_HOLD, (AcquireOptions) options));
     }
 
     final OptionValues values;
@@ -130,22 +126,15 @@ public final class AcquireOptions {
     AcquireOptions forLock(@Nullable Duration deadline) {
         AcquireOptions timed =
                 deadline == null ? new AcquireOptions(values.without("deadline")) : withDeadline(deadline);
-        return (values.byName().containsKey("lease") ? timed : timed.withLease(DEFAULT_LOCK_LEASE)).forWithLock();
+        AcquireOptions leased = values.byName().containsKey("lease") ? timed : timed.withLease(DEFAULT_LOCK_LEASE);
+        // The lock sets its default limit after the grant, because it must also work with a server that cannot renew.
+        return (keep() == null ? leased.withKeep(Duration.ZERO) : leased).with("hold", true);
     }
 
-    /** Returns the options of a hold in which a lease without {@link #withKeep} is a time limit. */
-    AcquireOptions forWithLock() {
-        return with("lock", true);
-    }
-
-    AcquireOptions forTryWithLock() {
-        return forAttempt("tryWithLock", "tryHold").forWithLock();
-    }
-
-    /** Returns the options of the call {@code name}, which never queues, unlike the call {@code other}. */
-    AcquireOptions forAttempt(String name, String other) {
+    /** Returns the options of {@code tryAcquire}, which never queues. */
+    AcquireOptions forAttempt() {
         if (values.byName().get("wait") instanceof Duration wait && wait.isPositive()) {
-            String message = "invalid wait: " + name + " never waits; remove the option, or use " + other;
+            String message = "invalid wait: tryAcquire never waits; remove the option, or use acquire";
             throw new TicketException(TicketException.Kind.INVALID_INPUT, message, null);
         }
         return withWait(Duration.ZERO);

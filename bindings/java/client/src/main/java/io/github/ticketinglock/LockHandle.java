@@ -50,7 +50,7 @@ public abstract sealed class LockHandle implements AutoCloseable permits Ticket,
 
     private volatile boolean isStopRequested;
     private volatile @Nullable Runnable onFirstUse;
-    private volatile boolean isRenewedByDefault;
+    private volatile boolean hasDefaultLimit;
 
     /** A block that only its creator can end; see {@link #enterScope}. */
     public final class Scope implements AutoCloseable {
@@ -211,10 +211,10 @@ public abstract sealed class LockHandle implements AutoCloseable permits Ticket,
      */
     public void keep(Duration upTo) {
         requireNonNull(upTo, "upTo");
-        if (isRenewedByDefault) {
-            // The caller did not start this renewal, so its own first call must not fail.
+        if (hasDefaultLimit) {
+            // The caller did not set this time limit, so its own first call must not fail.
             replaceKeep(upTo, null);
-            isRenewedByDefault = false;
+            hasDefaultLimit = false;
             return;
         }
         Native.call("keep", identity(), upTo);
@@ -325,11 +325,11 @@ public abstract sealed class LockHandle implements AutoCloseable permits Ticket,
         }
     }
 
-    /** Starts an auto-renewal that the caller did not request, if the server supports it. */
+    /** Raises the time limit of a hold, if the server supports renewal. The caller can still {@link #keep} it once. */
     void keepByDefault(Duration upTo) {
+        hasDefaultLimit = true;
         try {
-            keep(upTo);
-            isRenewedByDefault = true;
+            replaceKeep(upTo, null);
         } catch (TicketException error) {
             if (error.kind() != TicketException.Kind.UNSUPPORTED) {
                 abandon();

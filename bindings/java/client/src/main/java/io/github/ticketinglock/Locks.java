@@ -1,23 +1,11 @@
 package io.github.ticketinglock;
 
-import static java.util.Objects.requireNonNull;
-
 import io.github.ticketinglock.internal.DeferredResults;
-import io.github.ticketinglock.internal.TrackedBlock;
 import java.util.Optional;
-import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.CompletionStage;
 import org.jspecify.annotations.Nullable;
 
-/**
- * The types of a block, and second names for {@link TicketBroker#hold} and its variants, with their defaults and errors.
- *
- * <p>Under these names, a {@linkplain AcquireOptions#withLease lease} without {@link AcquireOptions#withKeep} is a time
- * limit. It is not renewed unless the block calls {@link Ticket#keep}, and a block that outlasts it fails.
- */
+/** The types of the blocks of {@link TicketBroker#hold} and its variants. */
 public final class Locks {
-    // As members of TicketBroker, these methods would shadow the Kotlin SDK's suspending extensions of the same names.
-
     private Locks() {}
 
     /** Work that requires a lock. */
@@ -34,10 +22,7 @@ public final class Locks {
         T run(Tickets tickets) throws E;
     }
 
-    /**
-     * The outcome of {@link TicketBroker#tryHold} or {@link #tryWithLock}. Unlike an {@code Optional}, it distinguishes
-     * a null result from a skip.
-     */
+    /** The outcome of {@link TicketBroker#tryHold}. Unlike an {@code Optional}, it distinguishes null from a skip. */
     public static final class Attempt<T extends @Nullable Object> {
         private final boolean isSkipped;
         private final @Nullable T value;
@@ -68,44 +53,6 @@ public final class Locks {
         public String toString() {
             return isSkipped ? "Attempt.skipped" : "Attempt[" + value + "]";
         }
-    }
-
-    /** A second name for {@link TicketBroker#hold}. */
-    public static <T extends @Nullable Object, E extends Exception> T withLock(
-            TicketBroker broker, String key, Block<T, E> block) throws E, InterruptedException {
-        return withLock(broker, key, AcquireOptions.defaults(), block);
-    }
-
-    /** A second name for {@link TicketBroker#hold}, under which a lease is a {@linkplain Locks time limit}. */
-    public static <T extends @Nullable Object, E extends Exception> T withLock(
-            TicketBroker broker, String key, AcquireOptions options, Block<T, E> block) throws E, InterruptedException {
-        return requireNonNull(broker, "broker").runHold(key, preset(options), block);
-    }
-
-    /**
-     * A second name for {@link TicketBroker#tryHold}, under which a lease is a {@linkplain Locks time limit}. It never
-     * queues, and ignores interrupts.
-     *
-     * @throws TicketException {@code INVALID_INPUT} if the options have a positive wait, or an error of {@code tryHold}
-     */
-    public static <T extends @Nullable Object, E extends Exception> Attempt<T> tryWithLock(
-            TicketBroker broker, String key, AcquireOptions options, Block<T, E> block) throws E {
-        try (TrackedBlock tracked = requireNonNull(broker, "broker").beginHold(block)) {
-            AcquireOptions once = requireNonNull(options, "options").forTryWithLock();
-            return attempt(broker.tryAcquire(key, once).map(tracked::start), block);
-        }
-    }
-
-    /** A second name for {@link TicketBroker#holdAsync}, under which a lease is a {@linkplain Locks time limit}. */
-    public static <T extends @Nullable Object> CompletableFuture<T> withLockAsync(
-            TicketBroker broker, String key, AcquireOptions options, Block<? extends CompletionStage<T>, ?> block) {
-        requireNonNull(block, "block");
-        return requireNonNull(broker, "broker")
-                .<Ticket, T>startHold(() -> broker.acquireCall(key, preset(options)), block::run);
-    }
-
-    private static AcquireOptions preset(AcquireOptions options) {
-        return requireNonNull(options, "options").forWithLock();
     }
 
     static <T extends @Nullable Object, E extends Exception> Attempt<T> attempt(

@@ -139,7 +139,9 @@ public final class TicketBroker implements AutoCloseable {
      */
     public <T extends @Nullable Object, E extends Exception> T hold(
             String key, Locks.Block<T, E> block, AcquireOptions... options) throws E, InterruptedException {
-        return runHold(key, AcquireOptions.forHold(false, options), block);
+        try (TrackedBlock tracked = beginHold(block)) {
+            return Locks.run(tracked.start(acquire(key, AcquireOptions.forHold(false, options))), block);
+        }
     }
 
     /**
@@ -465,19 +467,12 @@ public final class TicketBroker implements AutoCloseable {
         return closeCall().submit();
     }
 
-    <T extends @Nullable Object, E extends Exception> T runHold(
-            String key, AcquireOptions preset, Locks.Block<T, E> block) throws E, InterruptedException {
-        try (TrackedBlock tracked = beginHold(block)) {
-            return Locks.run(tracked.start(acquire(key, preset)), block);
-        }
-    }
-
-    TrackedBlock beginHold(Object block) {
+    private TrackedBlock beginHold(Object block) {
         SpringHolds.check(requireNonNull(block, "block").getClass());
         return new TrackedBlock(this);
     }
 
-    <H extends LockHandle, T extends @Nullable Object> CompletableFuture<T> startHold(
+    private <H extends LockHandle, T extends @Nullable Object> CompletableFuture<T> startHold(
             Supplier<Call<H>> call, AsyncBlock.Work<H, T> work) {
         CompletableFuture<H> acquire;
         try {
@@ -497,7 +492,7 @@ public final class TicketBroker implements AutoCloseable {
     }
 
     private Call<Optional<Ticket>> tryAcquireCall(String key, AcquireOptions options) {
-        return optionalCall("acquire", key, requireNonNull(options, "options").forAttempt("tryAcquire", "acquire"));
+        return optionalCall("acquire", key, requireNonNull(options, "options").forAttempt());
     }
 
     /** A single attempt, whatever the options' wait. Its result is empty if the lock is held. */
@@ -512,7 +507,7 @@ public final class TicketBroker implements AutoCloseable {
                 .recover(Kind.TIMEOUT, Optional.empty());
     }
 
-    Call<Ticket> acquireCall(String key, AcquireOptions options) {
+    private Call<Ticket> acquireCall(String key, AcquireOptions options) {
         return context.call(Ticket::new, traced("acquire"), client, requireNonNull(key, "key"), values(options));
     }
 

@@ -223,9 +223,7 @@ class ConformanceSession implements AutoCloseable {
     private CompletableFuture<Map<String, Object>> holdOnThread(
             TicketBroker broker, JsonObject call, AcquireOptions options, Block block) {
         return onThread(() -> {
-            if (text(call, "lock").equals("true")) {
-                return outcome(withLock(broker, call, options, block) ? "released" : "skipped");
-            } else if (call.has("keys")) {
+            if (call.has("keys")) {
                 holdAll(broker, texts(call, "keys"), options, block);
             } else if (!text(call, "try").equals("true")) {
                 hold(broker, text(call, "key"), options, block);
@@ -234,33 +232,6 @@ class ConformanceSession implements AutoCloseable {
             }
             return outcome("released");
         });
-    }
-
-    private boolean withLock(TicketBroker broker, JsonObject call, AcquireOptions options, Block block)
-            throws Exception {
-        if (text(call, "try").equals("true")) {
-            return tryWithLock(broker, text(call, "key"), options, block);
-        } else if (call.has("keys")) {
-            withLock(broker, texts(call, "keys"), options, block);
-        } else {
-            withLock(broker, text(call, "key"), options, block);
-        }
-        return true;
-    }
-
-    void withLock(TicketBroker broker, String key, AcquireOptions options, Block block) throws Exception {
-        Locks.withLock(broker, key, options, it -> block.start(it).join());
-    }
-
-    /** Java has no second name for several keys. */
-    void withLock(TicketBroker broker, List<String> keys, AcquireOptions options, Block block) throws Exception {
-        holdAll(broker, keys, options.forWithLock(), block);
-    }
-
-    /** Returns false if the block was skipped. */
-    boolean tryWithLock(TicketBroker broker, String key, AcquireOptions options, Block block) throws Exception {
-        return !Locks.tryWithLock(broker, key, options, it -> block.start(it).join())
-                .isSkipped();
     }
 
     void hold(TicketBroker broker, String key, AcquireOptions options, Block block) throws Exception {

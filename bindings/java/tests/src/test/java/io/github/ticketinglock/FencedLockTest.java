@@ -250,6 +250,7 @@ class FencedLockTest {
             return ticket.remaining().compareTo(before) > 0;
         });
         ticket.keep(TIMEOUT);
+        assertFails(Kind.INVALID_INPUT, () -> ticket.keep(TIMEOUT));
         lock.unlock();
     }
 
@@ -270,6 +271,8 @@ class FencedLockTest {
                 TicketBroker broker = TicketBroker.connect(server.address())) {
             FencedLock lock = broker.getLock("k", LONG);
             lock.lock();
+            assertFails(Kind.UNSUPPORTED, () -> lock.ticket().keep(Duration.ofHours(1)));
+            lock.ticket().keep(Duration.ofSeconds(1));
             lock.unlock();
         }
     }

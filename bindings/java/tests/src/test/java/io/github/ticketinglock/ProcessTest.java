@@ -144,7 +144,7 @@ class ProcessTest {
         calls.add(new Background<>(() -> broker.getLock("k").tryLock()));
         AcquireOptions brief = LONG.withDeadline(Duration.ofMillis(200));
         AcquireOptions once = brief.withWait(Duration.ZERO);
-        calls.add(new Background<>(() -> Locks.tryWithLock(broker, "k", once, Ticket::token)));
+        calls.add(new Background<>(() -> broker.tryHold("k", Ticket::token, once)));
         calls.add(broker.tryAcquireAsync("k", once));
         calls.add(broker.acquireAllAsync(List.of("a", "b"), options));
         calls.add(held.renewAsync(TIMEOUT));

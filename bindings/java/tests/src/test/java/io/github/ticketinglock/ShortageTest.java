@@ -55,8 +55,7 @@ class ShortageTest {
                 useEveryKindOfCall(broker);
                 until(
                         "a worker of the pool",
-                        () -> Locks.withLockAsync(
-                                        broker, "k", LONG, it -> completedFuture(ForkJoinTask.inForkJoinPool()))
+                        () -> broker.holdAsync("k", it -> completedFuture(ForkJoinTask.inForkJoinPool()), LONG)
                                 .get());
                 elector.start();
                 elected.await();
@@ -93,7 +92,7 @@ class ShortageTest {
     static final class NoDescriptors {
         public static void main(String[] args) throws Exception {
             try (TicketBroker broker = TicketBroker.connect(args[0])) {
-                Locks.withLock(broker, "k", Ticket::token);
+                broker.hold("k", Ticket::token);
                 limit("nofile", "100");
                 List<FileInputStream> files = new ArrayList<>();
                 assertThrows(FileNotFoundException.class, () -> {

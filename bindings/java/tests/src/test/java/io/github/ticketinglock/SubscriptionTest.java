@@ -28,7 +28,7 @@ class SubscriptionTest {
                 },
                 () -> "parent");
 
-        long token = Locks.withLock(broker, "k", Ticket::token);
+        long token = broker.hold("k", Ticket::token);
         broker.closeAsync().get();
         throwing.whenDone().get();
         assertEquals(

@@ -7,11 +7,7 @@ public enum HoldPreset {
     /** The rules of {@code hold}. */
     HOLD,
     /** The rules of {@code tryHold}. */
-    TRY_HOLD,
-    /** The rules of {@code withLock}. */
-    WITH_LOCK,
-    /** The rules of {@code tryWithLock}. */
-    TRY_WITH_LOCK;
+    TRY_HOLD;
 
     private static volatile BiFunction<HoldPreset, Object, Object> selector;
 

@@ -73,38 +73,15 @@ public suspend fun <T> TicketBroker.tryHold(
     key: String,
     options: AcquireOptions = AcquireOptions.defaults(),
     block: suspend CoroutineScope.(Ticket) -> T,
-): T? = attemptHold(key, options, HoldPreset.TRY_HOLD)?.let { runUnder(it, block) }
-
-/**
- * A second name for [hold]. Under this name, a `lease` without `keep` is a time limit: it is not renewed unless the
- * block calls [Ticket.keep], and a block that outlasts it fails.
- */
-public suspend fun <T> TicketBroker.withLock(
-    key: String,
-    options: AcquireOptions = AcquireOptions.defaults(),
-    block: suspend CoroutineScope.(Ticket) -> T,
-): T = runUnder(awaitHold<Ticket>(key, options, HoldPreset.WITH_LOCK), block)
-
-/** Like the single-key form, for 1 to 256 keys. */
-public suspend fun <T> TicketBroker.withLock(
-    keys: Collection<String>,
-    options: AcquireOptions = AcquireOptions.defaults(),
-    block: suspend CoroutineScope.(Tickets) -> T,
-): T = runUnder(awaitHold<Tickets>(keys, options, HoldPreset.WITH_LOCK), block)
-
-/** A second name for [tryHold], with the time limit of [withLock]. It never queues, and rejects a positive `wait`. */
-public suspend fun <T> TicketBroker.tryWithLock(
-    key: String,
-    options: AcquireOptions = AcquireOptions.defaults(),
-    block: suspend CoroutineScope.(Ticket) -> T,
-): T? = attemptHold(key, options, HoldPreset.TRY_WITH_LOCK)?.let { runUnder(it, block) }
-
-private suspend fun TicketBroker.attemptHold(key: String, options: AcquireOptions, preset: HoldPreset): Ticket? =
-    try {
-        awaitHold<Ticket>(key, options, preset)
-    } catch (error: TicketException) {
-        if (error.kind() == TicketException.Kind.TIMEOUT) null else throw error
-    }
+): T? {
+    val ticket =
+        try {
+            awaitHold<Ticket>(key, options, HoldPreset.TRY_HOLD)
+        } catch (error: TicketException) {
+            if (error.kind() == TicketException.Kind.TIMEOUT) return null else throw error
+        }
+    return runUnder(ticket, block)
+}
 
 private suspend inline fun <reified H : LockHandle> TicketBroker.awaitHold(
     keys: Any,

@@ -14,7 +14,6 @@ import java.util.concurrent.Future
 import java.util.concurrent.atomic.AtomicBoolean
 import java.util.concurrent.atomic.AtomicInteger
 import kotlin.random.Random
-import kotlin.time.Duration.Companion.hours
 import kotlin.time.Duration.Companion.seconds
 import kotlinx.coroutines.CancellationException
 import kotlinx.coroutines.CompletableDeferred
@@ -62,9 +61,9 @@ class LocksTest {
 
     @Test
     fun `releases the lock when the block returns or throws`(broker: TicketBroker) = runBlocking {
-        assertEquals("a", broker.withLock("a", LONG) { it.key() })
+        assertEquals("a", broker.hold("a", LONG) { it.key() })
         assertTrue(broker.isFree("a"))
-        assertThrows<ArithmeticException> { broker.withLock("a", LONG) { throw ArithmeticException() } }
+        assertThrows<ArithmeticException> { broker.hold("a", LONG) { throw ArithmeticException() } }
         assertTrue(broker.isFree("a"))
     }
 
@@ -94,16 +93,16 @@ class LocksTest {
             locks.release()
             assertTrue(broker.isFree("a"))
         }
-        broker.withLock("a", LONG, block)
-        broker.withLock(listOf("a", "b"), LONG, block)
-        assertEquals(Unit, broker.tryWithLock("a", ATTEMPT, block))
+        broker.hold("a", LONG, block)
+        broker.hold(listOf("a", "b"), LONG, block)
+        assertEquals(Unit, broker.tryHold("a", ATTEMPT, block))
         broker.campaign("a", "value", block = block)
     }
 
     @Test
     fun `cancellation leaves the queue`(broker: TicketBroker) = runBlocking {
-        broker.withLock("a", LONG) {
-            val waiter = launch { broker.withLock(listOf("a", "b"), LONG) { error("must not run") } }
+        broker.hold("a", LONG) {
+            val waiter = launch { broker.hold(listOf("a", "b"), LONG) { error("must not run") } }
             until { broker.waiters("a") == 1L }
             waiter.cancelAndJoin()
             until { broker.waiters("a") == 0L }
@@ -126,8 +125,8 @@ class LocksTest {
     @Test
     fun `a hung dispatcher does not keep a lock renewed`(broker: TicketBroker) = runBlocking {
         val holder = broker.acquire("a", LONG)
-        val options = acquireOptions(wait = 250.seconds, lease = 5.seconds, keep = 1.hours)
-        val waiter = async(start = CoroutineStart.UNDISPATCHED) { runCatching { broker.withLock("a", options) {} } }
+        val options = acquireOptions(wait = 250.seconds, lease = 5.seconds)
+        val waiter = async(start = CoroutineStart.UNDISPATCHED) { runCatching { broker.hold("a", options) {} } }
         // These calls block the only thread, so the waiter cannot resume before its lock is released.
         while (broker.waiters("a") == 0L) Thread.sleep(10)
         holder.release()
@@ -156,7 +155,7 @@ class LocksTest {
                     val (key, millis) = random.nextInt(holders.size) to random.nextLong(1, 30)
                     launch(Dispatchers.Default) {
                         withTimeoutOrNull(millis) {
-                            broker.withLock("k$key", LONG) {
+                            broker.hold("k$key", LONG) {
                                 assertEquals(1, holders[key].incrementAndGet())
                                 try {
                                     yield()
@@ -176,7 +175,7 @@ class LocksTest {
     fun `a cancelled block keeps the lock until its children have completed`(broker: TicketBroker) = runBlocking {
         val (started, finish) = List(2) { CompletableDeferred<Unit>() }
         val holder = launch {
-            broker.withLock("a", LONG) {
+            broker.hold("a", LONG) {
                 launch {
                     withContext(NonCancellable) {
                         started.complete(Unit)
@@ -199,7 +198,7 @@ class LocksTest {
     fun `a loss cancels a block that occupies its dispatcher`(broker: TicketBroker) = runBlocking {
         val loss =
             assertThrows<TicketException> {
-                broker.withLock("a", acquireOptions(lease = 10.seconds, keep = 1.hours)) { ticket ->
+                broker.hold("a", acquireOptions(lease = 10.seconds)) { ticket ->
                     broker.release("a", ticket.token())
                     while (isActive) Thread.sleep(10)
                 }
@@ -213,7 +212,7 @@ class LocksTest {
             val broker = TicketBroker.connect(server.address())
             val loss =
                 assertThrows<TicketException> {
-                    broker.withLock("a", LONG) {
+                    broker.hold("a", LONG) {
                         val closed = broker.closeAsync()
                         try {
                             awaitCancellation()
@@ -230,15 +229,9 @@ class LocksTest {
     @Test
     fun `a block continues after it detaches its ticket`(broker: TicketBroker) = runBlocking {
         val grant = broker.acquireAsync("a", LONG).withLock { it.detach().also { delay(100) } }
-        assertNull(broker.tryWithLock("a") { "ran" })
+        assertNull(broker.tryHold("a") { "ran" })
         assertEquals("a", broker.adoptAsync(grant, java.time.Duration.ofSeconds(250)).withLock { it.key() })
-        assertEquals("ran", broker.tryWithLock("a") { "ran" })
-    }
-
-    @Test
-    fun `tryWithLock rejects a wait`(broker: TicketBroker) = runBlocking {
-        val error = assertThrows<TicketException> { broker.tryWithLock("a", LONG) {} }
-        assertEquals(Kind.INVALID_INPUT to true, error.kind() to error.message?.endsWith("use tryHold"))
+        assertEquals("ran", broker.tryHold("a") { "ran" })
     }
 
     @Test
@@ -246,8 +239,7 @@ class LocksTest {
         val block: suspend CoroutineScope.(Ticket) -> Unit = { broker.release("a", it.token()) }
         val forms =
             listOf<suspend () -> Unit>(
-                { broker.withLock("a", LONG, block) },
-                { broker.tryWithLock("a", ATTEMPT, block) },
+                { broker.tryHold("a", ATTEMPT, block) },
                 { broker.acquireAsync("a", LONG).withLock(block) },
                 { broker.campaign("a", "value", block = block) },
             )
@@ -270,7 +262,7 @@ class LocksTest {
             val holder = launch {
                 val caller = coroutineContext.job
                 val result = runCatching {
-                    broker.withLock("a", LONG) { ticket ->
+                    broker.hold("a", LONG) { ticket ->
                         launch(Dispatchers.IO) {
                             started.complete(true)
                             wasHeld.complete(ticket.awaitStop(java.time.Duration.ofSeconds(30)) && !broker.isFree("a"))
@@ -291,7 +283,7 @@ class LocksTest {
     @Test
     fun `a block that returns requests no stop`(broker: TicketBroker) = runBlocking {
         lateinit var signal: Future<*>
-        broker.withLock("a", LONG) {
+        broker.hold("a", LONG) {
             signal = it.onLoss()
             launch {}.apply { join() }
         }
@@ -303,7 +295,7 @@ class LocksTest {
     fun `work that outlives its block or term is signalled before the release`(broker: TicketBroker) = runBlocking {
         val signals = mutableListOf<CompletableFuture<TicketException>>()
         assertThrows<ArithmeticException> {
-            broker.withLock("a", LONG) {
+            broker.hold("a", LONG) {
                 signals += it.onLoss()
                 throw ArithmeticException()
             }
@@ -321,7 +313,7 @@ class LocksTest {
             TicketBroker.builder(server.address()).executor(executor).build().use { broker ->
                 val loss =
                     assertThrows<TicketException> {
-                        broker.withLock("a", acquireOptions(lease = 2.seconds)) {
+                        broker.hold("a", acquireOptions(lease = 2.seconds, keep = 0.seconds)) {
                             isPaused.set(true)
                             while (isPaused.get()) Thread.sleep(1)
                         }
@@ -345,7 +337,7 @@ class LocksTest {
                 "shared" to acquireOptions(limit = 2, shared = true),
             )
         for ((name, options) in invalid) {
-            val error = assertThrows<TicketException> { broker.withLock("a", options) {} }
+            val error = assertThrows<TicketException> { broker.hold("a", options) {} }
             assertEquals(Kind.INVALID_INPUT, error.kind())
             assertTrue(name in error.message!!, error.message)
         }

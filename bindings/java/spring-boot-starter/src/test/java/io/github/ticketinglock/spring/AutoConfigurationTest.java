@@ -5,7 +5,6 @@ import static org.assertj.core.api.Assertions.assertThatThrownBy;
 import static org.awaitility.Awaitility.await;
 
 import io.github.ticketinglock.LockHandle;
-import io.github.ticketinglock.Locks;
 import io.github.ticketinglock.Ticket;
 import io.github.ticketinglock.TicketBroker;
 import io.github.ticketinglock.TicketException;
@@ -185,7 +184,7 @@ class AutoConfigurationTest {
     }
 
     @ParameterizedTest
-    @CsvSource({"locked", "hold", "tryHold", "holdAll", "holdAsync", "withLock", "registry"})
+    @CsvSource({"locked", "hold", "tryHold", "holdAll", "holdAsync", "registry"})
     void aBlockStopsBeforeAnyBeanIsDestroyed(String form, TestServer server) {
         List<String> events = new CopyOnWriteArrayList<>();
         Function<LockHandle, Object> work = locks -> {
@@ -209,7 +208,6 @@ class AutoConfigurationTest {
                         case "holdAll" -> broker.holdAll(List.of("a", "b"), work::apply);
                         case "holdAsync" ->
                             broker.holdAsync("a", it -> CompletableFuture.supplyAsync(() -> work.apply(it)));
-                        case "withLock" -> Locks.withLock(broker, "a", work::apply);
                         default ->
                             registry.executeLocked(
                                     "a", () -> work.apply(registry.obtain("a").ticket()));

@@ -5,7 +5,6 @@ import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 import static org.awaitility.Awaitility.await;
 
-import io.github.ticketinglock.Locks;
 import io.github.ticketinglock.Ticket;
 import io.github.ticketinglock.TicketBroker;
 import io.github.ticketinglock.TicketException;
@@ -208,8 +207,7 @@ class LockedTest {
                         .hasMessageContainingAll(held.key(), "maxWait");
             }
             assertThat(service.attempt(() -> service.attempt(() -> 1))).contains(Optional.of(1));
-            assertThat(Locks.withLock(other, "optional", it -> service.attempt(() -> 1))
-                            .isEmpty())
+            assertThat(other.hold("optional", it -> service.attempt(() -> 1)).isEmpty())
                     .isTrue();
         });
     }
