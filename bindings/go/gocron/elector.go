@@ -23,6 +23,7 @@ type Elector struct {
 	name, value string
 	options     []ticketing.AcquireOption
 	scheduler   *schedulerMonitor // nil without MonitorOption
+	startup     startup
 
 	mu   sync.Mutex
 	term *term // nil unless new jobs may start
@@ -43,6 +44,9 @@ func NewElector(broker *ticketing.Broker, name, value string, options ...ticketi
 // SchedulerOption makes a scheduler run its jobs only on the leader, and makes each term last until its jobs have
 // returned. A skipped run reports [ErrNotLeader] to a [gocron.AfterLockError] listener.
 //
+// A run that is due at startup waits up to 2 s for the first campaign of [Elector.Run], and starts if this process
+// wins. It is skipped as soon as a leader with another value is seen. Later runs never wait.
+//
 // It installs the scheduler's locker, because gocron reports the end of a job only to a locker. A job with its own
 // locker, or with [gocron.WithDisabledDistributedJobLocker], is therefore exempt from the election. Do not combine it
 // with [gocron.WithDistributedElector].
@@ -52,7 +56,10 @@ func (e *Elector) SchedulerOption() gocron.SchedulerOption {
 
 type jobTracker struct{ elector *Elector }
 
-func (j jobTracker) Lock(context.Context, string) (lock gocron.Lock, err error) {
+func (j jobTracker) Lock(ctx context.Context, _ string) (lock gocron.Lock, err error) {
+	if _, err := j.elector.Ticket(); err != nil && j.elector != nil {
+		j.elector.startup.wait(ctx)
+	}
 	err = j.elector.withTerm(func(t *term) {
 		t.jobs.Add(1)
 		lock = unlocker(func() error { t.jobs.Done(); return nil })
@@ -85,20 +92,26 @@ func (e *Elector) campaign(ctx context.Context) error {
 		default:
 		}
 	}
-	lead := func(_ context.Context, ticket *ticketing.Ticket) error { e.lead(ctx, ticket, finish); return nil }
+	period, endStartup := e.startup.begin()
+	lead := func(_ context.Context, ticket *ticketing.Ticket) error {
+		e.lead(ctx, ticket, endStartup, finish)
+		return nil
+	}
 	elector, err := e.broker.Elector(e.name, e.value, lead, e.options...)
 	if err != nil {
 		return err
 	}
 	elector.OnRejected = func(err error) { finish(err); cancel() }
+	go endOnOtherLeader(period, endStartup, e.broker, e.name, e.value)
 	go func() { finish(elector.Run(ctx)) }()
 	return <-result
 }
 
-// lead runs one term. ctx is the context of Run, and finish makes Run return.
-func (e *Elector) lead(ctx context.Context, ticket *ticketing.Ticket, finish func(error)) {
+// lead runs one term. ctx is the context of Run, endStartup wakes the waiting runs, and finish makes Run return.
+func (e *Elector) lead(ctx context.Context, ticket *ticketing.Ticket, endStartup func(), finish func(error)) {
 	t := &term{ticket: ticket}
 	e.setTerm(t)
+	endStartup()
 	<-ticket.Context().Done()
 	e.setTerm(nil)
 	// After a loss, the jobs must still delay the next term, but not a shutdown.

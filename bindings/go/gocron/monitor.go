@@ -18,13 +18,14 @@ func (e *Elector) MonitorOption(monitor gocron.SchedulerMonitor) gocron.Schedule
 	if monitor == nil {
 		monitor = noMonitor{}
 	}
-	e.scheduler = &schedulerMonitor{SchedulerMonitor: monitor, changed: make(chan struct{})}
+	e.scheduler = &schedulerMonitor{SchedulerMonitor: monitor, startup: &e.startup, changed: make(chan struct{})}
 	return gocron.WithSchedulerMonitor(e.scheduler)
 }
 
 // schedulerMonitor tracks whether a scheduler is started.
 type schedulerMonitor struct {
 	gocron.SchedulerMonitor
+	startup *startup
 
 	mu        sync.Mutex
 	isStarted bool
@@ -32,7 +33,12 @@ type schedulerMonitor struct {
 }
 
 func (m *schedulerMonitor) SchedulerStarted() { m.set(true); m.SchedulerMonitor.SchedulerStarted() }
-func (m *schedulerMonitor) SchedulerStopped() { m.set(false); m.SchedulerMonitor.SchedulerStopped() }
+
+func (m *schedulerMonitor) SchedulerStopped() {
+	m.set(false)
+	m.startup.reset()
+	m.SchedulerMonitor.SchedulerStopped()
+}
 
 func (m *schedulerMonitor) set(isStarted bool) {
 	m.mu.Lock()
