@@ -63,6 +63,10 @@ public @interface Locked {
     /**
      * The minimum hold, up to the server's {@code --max-hold}. A {@code @Scheduled} method requires one that is below
      * its interval.
+     *
+     * <p>It also applies after a failure, so it would skip the retry of a scheduled or {@link #skipIfHeld} method. A
+     * {@code @Retryable} on such a method or its class therefore fails the creation of the bean, whatever its delay.
+     * Move the retry into a bean that the locked method calls.
      */
     String holdAtLeast() default "0";
 

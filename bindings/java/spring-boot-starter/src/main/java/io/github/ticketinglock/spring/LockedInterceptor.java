@@ -33,7 +33,7 @@ final class LockedInterceptor implements MethodInterceptor {
         Class<?> type = AopUtils.getTargetClass(requireNonNull(call.getThis()));
         Method method = AopUtils.getMostSpecificMethod(call.getMethod(), Proxy.isProxyClass(type) ? null : type);
         LockedMethod locked = methods.get()
-                .get(AnnotatedElementUtils.hasAnnotation(method, Locked.class) ? method : call.getMethod());
+                .get(AnnotatedElementUtils.hasAnnotation(method, Locked.class) ? method : call.getMethod(), type);
         String key = locked.key(call.getArguments());
         LockedCall lockedCall = new LockedCall(locked, broker.get(), key, waiters);
         return locked.isScheduled() ? firings.get().run(locked, key, lockedCall, call) : lockedCall.run(call);

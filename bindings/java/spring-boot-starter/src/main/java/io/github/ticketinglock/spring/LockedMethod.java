@@ -10,11 +10,13 @@ import java.lang.reflect.Method;
 import java.lang.reflect.Modifier;
 import java.time.Duration;
 import java.time.temporal.ChronoUnit;
+import java.util.List;
 import java.util.Optional;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.Future;
 import java.util.function.UnaryOperator;
+import java.util.stream.Stream;
 import org.jspecify.annotations.Nullable;
 import org.springframework.beans.factory.config.ConfigurableBeanFactory;
 import org.springframework.beans.factory.config.EmbeddedValueResolver;
@@ -22,6 +24,9 @@ import org.springframework.boot.convert.DurationStyle;
 import org.springframework.core.KotlinDetector;
 import org.springframework.core.ResolvableType;
 import org.springframework.core.annotation.AnnotatedElementUtils;
+import org.springframework.core.annotation.MergedAnnotation;
+import org.springframework.core.annotation.MergedAnnotations;
+import org.springframework.core.annotation.MergedAnnotations.SearchStrategy;
 import org.springframework.core.env.Environment;
 import org.springframework.scheduling.annotation.Async;
 import org.springframework.scheduling.annotation.Scheduled;
@@ -35,6 +40,10 @@ final class LockedMethod {
     /** As for {@code hold}. It outlasts the lease of a holder that renews once more and then crashes. */
     private static final Duration DEFAULT_WAIT = Duration.ofSeconds(60);
 
+    /** By name, because Spring Retry is optional. */
+    private static final List<String> RETRY_ANNOTATIONS = List.of(
+            "org.springframework.resilience.annotation.Retryable", "org.springframework.retry.annotation.Retryable");
+
     private final Set<String> warnings = ConcurrentHashMap.newKeySet();
     private final Method method;
     private final KeyTemplate template;
@@ -43,6 +52,9 @@ final class LockedMethod {
     private final Duration hold;
     private final boolean isScheduled;
     private final boolean isTransactional;
+
+    /** Whether the minimum hold of one call skips the next call. */
+    private final boolean skipsRepeats;
 
     LockedMethod(Method method, ConfigurableBeanFactory beans) {
         TicketingProperties properties = beans.getBean(TicketingProperties.class);
@@ -77,7 +89,19 @@ final class LockedMethod {
         template = new KeyTemplate(resolver.apply(locked.value()), method);
         maxWait = skips ? null : wait;
         isScheduled = !schedules.isEmpty();
+        skipsRepeats = skips && !hold.isZero() && !locked.shared();
         isTransactional = LockedCall.HAS_TRANSACTIONS && TransactionalUnlock.isTransactional(method);
+    }
+
+    /**
+     * Retry advice runs outside the lock. A second attempt would meet the minimum hold of the first, and its skip would
+     * look like a success.
+     */
+    void checkRetry(Class<?> beanType) {
+        Assert.isTrue(
+                !skipsRepeats || RETRY_ANNOTATIONS.stream().noneMatch(name -> isRetried(name, beanType)),
+                "holdAtLeast would skip the attempts of @Retryable, and hide the failure: move the retry into a bean"
+                        + " that the locked method calls");
     }
 
     String key(@Nullable Object[] arguments) {
@@ -126,6 +150,17 @@ final class LockedMethod {
         if (warnings.add(message)) {
             LOGGER.log(Level.WARNING, "@Locked: " + message + " method=" + ClassUtils.getQualifiedMethodName(method));
         }
+    }
+
+    private boolean isRetried(String annotation, Class<?> beanType) {
+        return Stream.of(method, beanType)
+                .map(element -> MergedAnnotations.from(element, SearchStrategy.TYPE_HIERARCHY)
+                        .get(annotation))
+                .filter(MergedAnnotation::isPresent)
+                .findFirst()
+                // A stateful retry, such as @CircuitBreaker, rethrows each failure instead of repeating the call.
+                .filter(retry -> !retry.getValue("stateful", Boolean.class).orElse(false))
+                .isPresent();
     }
 
     private static void checkSignature(Method method, boolean skips) {

@@ -33,7 +33,7 @@ final class LockedMethods implements BeanPostProcessor {
                 && AnnotationUtils.isCandidateClass(type, Locked.class)) {
             Stream.of(ReflectionUtils.getUniqueDeclaredMethods(type, ReflectionUtils.USER_DECLARED_METHODS))
                     .filter(method -> AnnotatedElementUtils.hasAnnotation(method, Locked.class))
-                    .forEach(this::get);
+                    .forEach(method -> get(method, type));
             checked.add(type);
         }
         return bean;
@@ -43,16 +43,19 @@ final class LockedMethods implements BeanPostProcessor {
         return methods.values().stream().filter(LockedMethod::isScheduled).toList();
     }
 
-    LockedMethod get(Method method) {
-        // Not computeIfAbsent: parsing can create beans, which calls this method again.
-        if (!methods.containsKey(method)) {
-            try {
+    /** Returns a method of a bean of this type. Beans that inherit a method share its attributes. */
+    LockedMethod get(Method method, Class<?> type) {
+        try {
+            // Not computeIfAbsent: parsing can create beans, which calls this method again.
+            if (!methods.containsKey(method)) {
                 methods.putIfAbsent(method, new LockedMethod(method, beans));
-            } catch (IllegalArgumentException | TicketException error) {
-                String name = ClassUtils.getQualifiedMethodName(method);
-                throw new IllegalStateException("invalid @Locked on " + name + ": " + error.getMessage(), error);
             }
+            LockedMethod locked = methods.get(method);
+            locked.checkRetry(type);
+            return locked;
+        } catch (IllegalArgumentException | TicketException error) {
+            String name = ClassUtils.getQualifiedMethodName(method, type);
+            throw new IllegalStateException("invalid @Locked on " + name + ": " + error.getMessage(), error);
         }
-        return methods.get(method);
     }
 }

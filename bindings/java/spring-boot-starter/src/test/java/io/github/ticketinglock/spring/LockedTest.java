@@ -129,7 +129,7 @@ class LockedTest {
     void theDefaultWaitAndLeaseAreThoseOfHold(TestServer server) {
         runner(server).run(context -> {
             LockedMethod method = context.getBean(LockedMethods.class)
-                    .get(Service.class.getDeclaredMethod("keyOfText", Object.class));
+                    .get(Service.class.getDeclaredMethod("keyOfText", Object.class), Service.class);
             assertThat(method.maxWait()).isEqualTo(Duration.ofSeconds(60));
             assertThat(context.getBean(TicketingProperties.class).lease()).isEqualTo(Duration.ofSeconds(30));
         });
@@ -269,7 +269,7 @@ class LockedTest {
         runner(server)
                 .run(context -> assertThat(Invalid.class.getDeclaredMethods())
                         .allSatisfy(method -> assertThatThrownBy(() ->
-                                        context.getBean(LockedMethods.class).get(method))
+                                        context.getBean(LockedMethods.class).get(method, Invalid.class))
                                 .hasMessageContainingAll(
                                         "Invalid." + method.getName(),
                                         method.getAnnotation(Fails.class).value())));
