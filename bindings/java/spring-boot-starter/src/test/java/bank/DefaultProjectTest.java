@@ -113,14 +113,15 @@ class DefaultProjectTest {
     }
 
     @Test
-    void aHoldWarnsOnceInATransactionOrAfterAQuery() {
+    void aHoldFailsInATransactionAndWarnsOnceAfterAQuery() {
         Runnable hold =
                 () -> assertThatCode(() -> other.hold(key, ticket -> null)).doesNotThrowAnyException();
         try (Warnings warnings = new Warnings(TicketBroker.class)) {
             request(hold);
+            request(() -> bank.inTransaction(() ->
+                    assertThatThrownBy(() -> other.hold(key, ticket -> null)).hasMessageContaining("@Locked")));
             assertThat(warnings.messages()).isEmpty();
             for (int i = 0; i < 2; i++) {
-                request(() -> bank.inTransaction(hold));
                 request(() -> {
                     find();
                     hold.run();
@@ -132,7 +133,6 @@ class DefaultProjectTest {
             });
             assertThat(warnings.messages())
                     .satisfiesExactly(
-                            it -> assertThat(it).contains("inside a transaction", "@Locked"),
                             it -> assertThat(it).contains("open-in-view=false"),
                             it -> assertThat(it).contains("open-in-view=false"));
         }

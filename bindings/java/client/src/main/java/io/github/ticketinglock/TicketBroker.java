@@ -40,8 +40,8 @@ import org.jspecify.annotations.Nullable;
  */
 public final class TicketBroker implements AutoCloseable {
     static {
-        PendingHold.register(
-                (broker, keys, options) -> ((TicketBroker) broker).submitHold(keys, (AcquireOptions) options));
+        PendingHold.register((broker, keys, options, block) ->
+                ((TicketBroker) broker).submitHold(keys, (AcquireOptions) options, block));
     }
 
     private final NativeRef client;
@@ -125,8 +125,11 @@ public final class TicketBroker implements AutoCloseable {
      * <p>The lock is not reentrant, and the block cannot detach it. The block's own exception passes through,
      * after a {@linkplain Ticket#requestStop stop request}. A failed release is only logged, unless it reveals a loss.
      *
-     * <p>Inside a Spring transaction, or with a bound {@code EntityManager} that is in use, the lock cannot prevent lost
-     * updates. Each such call site logs one warning.
+     * <p>A Spring transaction must begin inside the block, or the next holder could read before it commits. The call
+     * therefore fails inside a read-write transaction, except in that of a test or in an after-commit listener. Spring
+     * reports an {@code afterCommit} callback as still inside its transaction: suspend that transaction with {@code
+     * NOT_SUPPORTED}. With an open-in-view {@code EntityManager} that is in use, the block can read stale entities, and
+     * each such call site logs one warning.
      *
      * @param options optional; an option that is set in several of them has the last value
      * @throws TicketException {@code NOT_HELD} with a {@linkplain TicketException#lossReason reason} if the lock was
@@ -134,7 +137,7 @@ public final class TicketBroker implements AutoCloseable {
      *     renewal, or another {@linkplain Kind acquire error}.
      * @throws IllegalStateException if the block returns a pending future, a stream or a publisher, whose work the lock
      *     would not cover. That work may be running, so the ticket signals a loss and the lease is left to expire.
-     *     Use {@link #holdAsync} for a future.
+     *     Use {@link #holdAsync} for a future. Also before the acquire, inside a read-write Spring transaction.
      * @throws InterruptedException if the thread is interrupted before the block starts
      */
     public <T extends @Nullable Object, E extends Exception> T hold(
@@ -182,6 +185,8 @@ public final class TicketBroker implements AutoCloseable {
      * <p>Cancelling the result, also with {@code orTimeout}, leaves the queue. Once the block has started, it only
      * {@linkplain Ticket#requestStop requests a stop}. If the block's own stage fails, times out or is cancelled, the
      * lock is released right after a stop request. So put {@code orTimeout} on the result, and not on that stage.
+     *
+     * <p>The block takes no part in the caller's Spring transaction, so the call is allowed inside one.
      *
      * <p>If the value of the stage is itself a pending future, a stream or a publisher, the result fails with
      * {@link IllegalStateException}, and the lease is left to expire.
@@ -484,7 +489,8 @@ public final class TicketBroker implements AutoCloseable {
         return new AsyncBlock<H, T>(locks -> work.start(tracked.start(locks)), tracked::close).runAfter(acquire);
     }
 
-    private PendingHold submitHold(Object keys, AcquireOptions preset) {
+    private PendingHold submitHold(Object keys, AcquireOptions preset, Object block) {
+        SpringHolds.check(block.getClass());
         Call<?> call = keys instanceof Collection<?> all
                 ? acquireAllCall(all.stream().map(String.class::cast).toList(), preset)
                 : acquireCall((String) keys, preset);

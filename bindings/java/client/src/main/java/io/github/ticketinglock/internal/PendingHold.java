@@ -18,7 +18,7 @@ public record PendingHold(CompletableFuture<@Nullable Void> completed, Supplier<
     /** The implementation of {@link #start}. */
     public interface Starter {
         /** See {@link PendingHold#start}. */
-        PendingHold start(Object broker, Object keys, Object options);
+        PendingHold start(Object broker, Object keys, Object options, Object block);
     }
 
     /** Called by the initializer of {@code TicketBroker}, so before any client exists. */
@@ -26,8 +26,11 @@ public record PendingHold(CompletableFuture<@Nullable Void> completed, Supplier<
         starter = implementation;
     }
 
-    /** Acquires a key or a collection of keys, with a {@code TicketBroker} and {@code AcquireOptions}. */
-    public static PendingHold start(Object broker, Object keys, Object options) {
-        return starter.start(broker, keys, options);
+    /**
+     * Acquires a key or a collection of keys, with a {@code TicketBroker} and {@code AcquireOptions}. The block only
+     * identifies the call site.
+     */
+    public static PendingHold start(Object broker, Object keys, Object options, Object block) {
+        return starter.start(broker, keys, options, block);
     }
 }

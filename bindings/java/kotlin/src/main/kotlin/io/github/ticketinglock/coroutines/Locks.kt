@@ -47,13 +47,14 @@ import kotlinx.coroutines.withContext
  *   without renewal, or another acquire error.
  * @throws IllegalStateException if the block returns work that the lock would not cover, such as a `Flow`, a publisher,
  *   a pending future or a running `Job` of another scope. The ticket then signals a loss, and the lease is left to
- *   expire.
+ *   expire. Also before the acquire, if the calling thread has a read-write Spring transaction, as in
+ *   [TicketBroker.hold]. A reactive transaction is not detected.
  */
 public suspend fun <T> TicketBroker.hold(
     key: String,
     options: AcquireOptions = AcquireOptions.defaults(),
     block: suspend CoroutineScope.(Ticket) -> T,
-): T = runUnder(awaitHold<Ticket>(key, options, HoldPreset.HOLD), block)
+): T = runUnder(awaitHold<Ticket>(key, options, HoldPreset.HOLD, block), block)
 
 /**
  * Like the single-key form, for 1 to 256 keys. Free keys take one round trip together. The loss of any lock cancels the
@@ -63,7 +64,7 @@ public suspend fun <T> TicketBroker.hold(
     keys: Collection<String>,
     options: AcquireOptions = AcquireOptions.defaults(),
     block: suspend CoroutineScope.(Tickets) -> T,
-): T = runUnder(awaitHold<Tickets>(keys, options, HoldPreset.HOLD), block)
+): T = runUnder(awaitHold<Tickets>(keys, options, HoldPreset.HOLD, block), block)
 
 /**
  * Like [hold], but returns null if the lock is still held after the wait, which is zero by default. An outage is an
@@ -76,7 +77,7 @@ public suspend fun <T> TicketBroker.tryHold(
 ): T? {
     val ticket =
         try {
-            awaitHold<Ticket>(key, options, HoldPreset.TRY_HOLD)
+            awaitHold<Ticket>(key, options, HoldPreset.TRY_HOLD, block)
         } catch (error: TicketException) {
             if (error.kind() == TicketException.Kind.TIMEOUT) return null else throw error
         }
@@ -87,8 +88,9 @@ private suspend inline fun <reified H : LockHandle> TicketBroker.awaitHold(
     keys: Any,
     options: AcquireOptions,
     preset: HoldPreset,
+    block: Any,
 ): H {
-    val pending = PendingHold.start(this, keys, preset.apply(options))
+    val pending = PendingHold.start(this, keys, preset.apply(options), block)
     try {
         pending.completed().await()
         // `await` ignores cancellation if the future is already complete.
