@@ -3,12 +3,15 @@
 // A run coordinator for node-cron, which this module does not load.
 
 /**
- * The `RunCoordinator` of node-cron.
+ * The `RunCoordinator` of node-cron. As in node-cron, a number for `ttlMs` is milliseconds.
  *
- * @typedef {{ shouldRun(key: string, ttlMs: number): Promise<boolean> }} RunCoordinator
+ * @typedef {{ shouldRun(key: string, ttlMs: Duration): Promise<boolean> }} RunCoordinator
  */
 
-/** @import { TicketBroker } from './lib/broker.js' */
+/**
+ * @import { TicketBroker } from './lib/broker.js'
+ * @import { Duration } from './lib/input.js'
+ */
 
 const { claimFiring } = require('./lib/firing.js');
 const input = require('./lib/input.js');
@@ -29,8 +32,9 @@ function createCoordinator(broker) {
   if (typeof broker?.hold !== 'function') throw input.typeError('broker', 'a TicketBroker', broker);
   return {
     async shouldRun(key, ttlMs) {
-      const lease = ttlMs / 1000;
-      if (!(lease > 0)) throw new RangeError(`distributedLease must be a positive number of milliseconds, not ${ttlMs}`);
+      // node-cron passes `distributedLease` on unchanged, and counts a number in milliseconds.
+      const lease = typeof ttlMs === 'object' ? input.seconds('distributedLease', ttlMs) : ttlMs / 1000;
+      if (!(lease > 0)) throw new RangeError(`distributedLease must be a positive number of milliseconds or a positive duration, not ${lease} s`);
       return await claimFiring(broker, key, Math.min(lease, MAX_HOLD));
     },
   };

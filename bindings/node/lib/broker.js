@@ -14,9 +14,9 @@
  */
 
 /**
- * Options for `adopt`. A number is the `lease`.
+ * Options for `adopt`. A number or a `Temporal.Duration` is the `lease`.
  *
- * @typedef {Pick<AcquireOptions, 'lease'> | number} AdoptOptions
+ * @typedef {Pick<AcquireOptions, 'lease'> | number | TemporalDuration} AdoptOptions
  */
 
 /**
@@ -29,7 +29,7 @@
 /**
  * @import { CampaignOptions, WatchOptions } from './election.js'
  * @import { ElectorOptions } from './elector.js'
- * @import { BrokerOptions, ConnectOptions, EnvOptions } from './input.js'
+ * @import { BrokerOptions, ConnectOptions, Duration, EnvOptions, TemporalDuration } from './input.js'
  * @import { AcquireOptions, HoldOptions } from './params.js'
  */
 
@@ -97,7 +97,7 @@ class TicketBroker {
   static connect(...addrs) {
     const last = addrs.at(-1);
     // `undefined` after a single address is more likely a missing address than omitted options.
-    const hasOptions = last === undefined ? Array.isArray(addrs[0]) : typeof last === 'object' && last !== null && !Array.isArray(last);
+    const hasOptions = last === undefined ? Array.isArray(addrs[0]) : input.isOptions(last) && !Array.isArray(last);
     /** @type {any} */
     const options = hasOptions ? addrs.pop() : {};
     return new TicketBroker({ ...options, addrs: addrs.flat() });
@@ -313,14 +313,14 @@ class TicketBroker {
    *
    * @overload
    * @param {string} key
-   * @param {number} [wait]
-   * @param {number} [lease]
+   * @param {number | TemporalDuration} [wait]
+   * @param {Duration} [lease]
    * @returns {Acquire}
    */
   /**
    * @param {string} key
-   * @param {AcquireOptions | number} [wait]
-   * @param {number} [lease]
+   * @param {AcquireOptions | number | TemporalDuration} [wait]
+   * @param {Duration} [lease]
    */
   acquire(key, wait, lease) {
     return new Acquire(this.#bridge, () => acquireParams(input.text('key', key), wait, lease));
@@ -353,14 +353,14 @@ class TicketBroker {
    *
    * @overload
    * @param {Keys} keys
-   * @param {number} [wait]
-   * @param {number} [lease]
+   * @param {number | TemporalDuration} [wait]
+   * @param {Duration} [lease]
    * @returns {AcquireAll}
    */
   /**
    * @param {Keys} keys
-   * @param {AcquireOptions | number} [wait]
-   * @param {number} [lease]
+   * @param {AcquireOptions | number | TemporalDuration} [wait]
+   * @param {Duration} [lease]
    */
   acquireAll(keys, wait, lease) {
     return new AcquireAll(this.#bridge, () => acquireParams(input.keys(keys, MAX_KEY_LIST), wait, lease));
@@ -379,21 +379,20 @@ class TicketBroker {
    *
    * @overload
    * @param {string} key
-   * @param {number} [lease]
+   * @param {number | TemporalDuration} [lease]
    * @returns {Acquire}
    */
   /**
    * @param {string} key
-   * @param {Omit<AcquireOptions, 'wait'> | number} [lease]
+   * @param {Omit<AcquireOptions, 'wait'> | number | TemporalDuration} [lease]
    */
   tryAcquire(key, lease) {
     return new Acquire(this.#bridge, () => {
       const name = input.text('key', key);
-      if (typeof lease !== 'object') return acquireParams(name, 0, lease);
-      /** @type {AcquireOptions} */
-      const { wait, ...options } = lease ?? {};
+      if (!input.isOptions(lease)) return acquireParams(name, 0, lease);
+      const { wait, ...options } = /** @type {AcquireOptions} */ (lease);
       if (wait !== undefined) throw input.typeError('wait', 'omitted in tryAcquire', wait);
-      return acquireParams(name, lease && { ...options, wait: 0 });
+      return acquireParams(name, { ...options, wait: 0 });
     });
   }
 
@@ -553,7 +552,7 @@ class TicketBroker {
     if ([grant].flat().some((one) => one instanceof Holding)) throw input.typeError('grant', 'the result of detach()', grant);
     const [bridge, json] = [this.#bridge, input.grantJson(grant)];
     const isList = json.trimStart().startsWith('[');
-    const options = typeof lease === 'object' ? input.options('options', lease, ['lease']) : { lease };
+    const options = input.isOptions(lease) ? input.options('options', lease, ['lease']) : { lease };
     const secs = input.optionalSeconds('lease', options.lease);
     const own = (/** @type {import('./handle.js').Handle} */ handle) => {
       if (isList) return new Tickets(bridge, handle);
@@ -577,9 +576,11 @@ class TicketBroker {
   /**
    * Waits until a connection is ready to serve acquires. Rejects with `TicketAuthError`, `TicketTlsError` or
    * `TicketWrongDomain` as soon as every connection fails for that reason, with `TicketNotConnected` after `timeout`
-   * seconds (default 10), and with `TicketClosed` if the client is closed.
+   * (default 10 s), and with `TicketClosed` if the client is closed.
    *
    * A new client is still connecting, so a `timeout` of 0 can fail although the servers are healthy.
+   *
+   * @param {Duration} [timeout]
    */
   async waitReady(timeout = 10) {
     const secs = input.seconds('timeout', timeout);

@@ -1,12 +1,12 @@
 'use strict';
 
 /**
- * Options for `campaign`. Durations are in seconds; fractions are rounded up.
+ * Options for `campaign`. A number is seconds, and durations are rounded up to whole seconds.
  *
  * @typedef {object} CampaignOptions
- * @property {number | undefined} [wait] How long to wait to be elected, 0 to 86400. Default: no limit.
- * @property {number | undefined} [deadline] An unrounded limit on the wait, as for `acquire`.
- * @property {number | undefined} [lease] The auto-renewed lease, 1 to 250. A crashed leader is replaced within this
+ * @property {Duration | undefined} [wait] How long to wait to be elected, 0 to 86400. Default: no limit.
+ * @property {Duration | undefined} [deadline] An unrounded limit on the wait, as for `acquire`.
+ * @property {Duration | undefined} [lease] The auto-renewed lease, 1 to 250. A crashed leader is replaced within this
  *   time. Default: 10.
  * @property {AbortSignal | undefined} [signal] Aborting the signal withdraws the candidate, and rejects the campaign
  *   with the signal's reason. It has no effect after the election.
@@ -28,7 +28,10 @@
  * @property {number} waiters The length of the queue.
  */
 
-/** @import { Bridge } from './bridge.js' */
+/**
+ * @import { Bridge } from './bridge.js'
+ * @import { Duration } from './input.js'
+ */
 
 const { Call } = require('./call.js');
 const input = require('./input.js');

@@ -4,9 +4,11 @@
  * Options for `elector`.
  *
  * @typedef {object} ElectorOptions
- * @property {number | undefined} [lease] The auto-renewed lease, 1 to 250 seconds. A crashed leader is replaced within
+ * @property {Duration | undefined} [lease] The auto-renewed lease, 1 to 250 seconds. A crashed leader is replaced within
  *   this time. Default: 10.
  */
+
+/** @import { Duration } from './input.js' */
 
 const { TicketClosed, TicketTimeout, errorOf } = require('./errors.js');
 const { Holding } = require('./holding.js');
@@ -77,10 +79,10 @@ class Elector {
    * immediately. Within the function or a callback that it created, `stop` does not wait; to end only the current term,
    * use `Ticket.stepDown`. A second call, or one before `start`, emits a warning.
    *
-   * Rejects with `TicketTimeout` after `timeout` seconds (default: no limit). The lease then stays renewed until the
+   * Rejects with `TicketTimeout` after `timeout` (default: no limit). The lease then stays renewed until the
    * function exits.
    *
-   * @param {number} [timeout]
+   * @param {Duration} [timeout]
    */
   async stop(timeout) {
     const secs = input.optionalSeconds('timeout', timeout);

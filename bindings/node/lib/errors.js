@@ -3,10 +3,11 @@
 // One base class, and one subclass per error kind. Each kind calls for different handling by the caller.
 
 /**
+ * @import { Duration } from './input.js'
  * @import { Failure } from './native.js'
  * @import { Ticket } from './ticket.js'
  *
- * @typedef {(unresolved: object, timeout: number) => Promise<Ticket | null>} Verify
+ * @typedef {(unresolved: object, timeout: Duration) => Promise<Ticket | null>} Verify
  */
 
 // scripts/types.mjs narrows this type to the codes of the subclasses.
@@ -141,14 +142,14 @@ exports.TicketNotConnected = class TicketNotConnected extends TicketError {
 exports.TicketIndeterminate = class TicketIndeterminate extends TicketError {
   /** @readonly */
   code = 'indeterminate';
-  /** @type {((timeout: number) => Promise<Ticket | null>) | undefined} */
+  /** @type {((timeout: Duration) => Promise<Ticket | null>) | undefined} */
   #verifier;
 
   /**
    * Creates an error whose `verify` method calls `verifier`.
    *
    * @internal
-   * @param {(timeout: number) => Promise<Ticket | null>} verifier
+   * @param {(timeout: Duration) => Promise<Ticket | null>} verifier
    * @param {string} message
    * @param {TicketErrorAbout} about
    */
@@ -159,10 +160,12 @@ exports.TicketIndeterminate = class TicketIndeterminate extends TicketError {
   }
 
   /**
-   * Queries the leader for the outcome, for up to `timeout` seconds (default 5). Resolves to a ticket if the lock is
+   * Queries the leader for the outcome, for up to `timeout` (default 5 s). Resolves to a ticket if the lock is
    * held, or to `null` if it was not acquired and never will be.
    *
    * Rejects with `TicketIndeterminate` if the outcome is still unknown. The call can then be retried.
+   *
+   * @param {Duration} [timeout]
    */
   async verify(timeout = 5) {
     if (this.#verifier === undefined) throw new exports.TicketInvalidInput('cannot verify: this error did not come from an acquire', this);

@@ -1,5 +1,7 @@
 'use strict';
 
+/** @import { Duration } from './input.js' */
+
 const { onDisposeRead } = require('./using.js');
 const { END_CANCELLED, END_FAILED, END_RETURNED } = require('./bridge.js');
 const { TicketNotHeld } = require('./errors.js');
@@ -161,7 +163,7 @@ class Holding {
   }
 
   /**
-   * Extends the lease to `lease` seconds from now, 1 to 250; fractions are rounded up. Tokens do not change.
+   * Extends the lease to `lease` from now, 1 to 250 s, rounded up to whole seconds. Tokens do not change.
    * `remaining` reflects the new expiry, which is never earlier than the previous one. Retries for up to 5 s.
    *
    * If the call rejects, the previous expiry stands:
@@ -174,7 +176,7 @@ class Holding {
    *
    * If the renewal fails for multiple locks, the error describes one and lists the rest in `others`.
    *
-   * @param {number} lease
+   * @param {Duration} lease
    */
   async renew(lease) {
     const secs = input.seconds('lease', lease);
@@ -183,7 +185,7 @@ class Holding {
   }
 
   /**
-   * Auto-renews the lease whenever a third of it has elapsed, for at most `upTo` seconds from now, until the ticket is
+   * Auto-renews the lease whenever a third of it has elapsed, for at most `upTo` from now, until the ticket is
    * released, detached or disposed of. Renewal continues while the event loop is blocked. The returned object reports
    * the loss of the lock, or of any one of multiple locks. Renewal also ends if the ticket of an `acquire` is
    * garbage-collected.
@@ -193,14 +195,14 @@ class Holding {
    * process warning if `upTo` exceeds the server's `--max-hold`.
    *
    * ```js
-   * const { signal } = ticket.keep(6 * 3600);
+   * const { signal } = ticket.keep({ hours: 6 });
    * await writeReport({ signal });
    * await ticket.release();
    * ```
    *
    * Auto-renewal does not keep the process alive. CPU-bound code must call `signal.throwIfAborted()` between steps.
    *
-   * @param {number} upTo
+   * @param {Duration} upTo
    */
   keep(upTo) {
     const secs = input.seconds('upTo', upTo);

@@ -4,6 +4,27 @@
 // value is a TicketInvalidInput. The core enforces the service's own limits.
 
 /**
+ * A duration: a number of seconds, a `Temporal.Duration`, or an object of units such as `{ minutes: 5 }`. A day is 24
+ * hours. Weeks, months and years are rejected with `TicketInvalidInput`, because Temporal gives them no fixed length.
+ *
+ * @typedef {number | TemporalDuration | DurationUnits} Duration
+ */
+
+/**
+ * A `Temporal.Duration`. This type does not need the compiler's library `esnext.temporal`.
+ *
+ * @typedef {{ readonly [Symbol.toStringTag]: 'Temporal.Duration' }} TemporalDuration
+ */
+
+/**
+ * The sum of one or more units, each a non-negative integer.
+ *
+ * @typedef {{
+ *   readonly [Unit in 'days' | 'hours' | 'minutes' | 'seconds' | 'milliseconds' | 'microseconds' | 'nanoseconds']?: number | undefined
+ * }} DurationUnits
+ */
+
+/**
  * TLS options. By default, certificates are verified against the system trust store and the host of each address. The
  * client does not use Node's built-in roots or `NODE_EXTRA_CA_CERTS`.
  *
@@ -39,8 +60,8 @@
  *   also follows a redirect to a leader at another address.
  * @property {string | undefined} [clientName] The name that operators see on this client's locks, truncated to 48
  *   bytes. An empty string sends no name. Default: program, host and PID, such as `payroll.js@db3[42]`.
- * @property {number | undefined} [drainTimeout] How long `close` waits for running blocks and terms, in seconds. They
- *   stay renewed meanwhile. At the limit, their loss signals abort and their leases are left to expire. Default: 5.
+ * @property {Duration | undefined} [drainTimeout] How long `close` waits for running blocks and terms. They stay renewed
+ *   meanwhile. At the limit, their loss signals abort and their leases are left to expire. Default: 5 s.
  */
 
 /**
@@ -61,10 +82,30 @@ const { isStringObject } = require('./host.js').types;
 // The key of the environment variables in the options of a client.
 const ENVIRONMENT = Symbol('environment');
 
+const FIXED_UNITS = ['days', 'hours', 'minutes', 'seconds', 'milliseconds', 'microseconds', 'nanoseconds'];
+const CALENDAR_UNITS = ['years', 'months', 'weeks'];
+
+const DURATION_FORMS = 'a number of seconds, a Temporal.Duration or an object such as { minutes: 5 }';
+
 /** @type {(name: string, expected: string, value: unknown) => TypeError} */
 function typeError(name, expected, value) {
-  const found = value === null ? 'null' : typeof value;
+  const found = value === null ? 'null' : isTemporalDuration(value) ? 'a Temporal.Duration' : typeof value;
   return Object.assign(new TypeError(`${name} must be ${expected}, not ${found}`), { code: 'ERR_INVALID_ARG_TYPE' });
+}
+
+/** @type {(value: any) => boolean} Unlike `instanceof`, it also recognizes a duration of another realm or a polyfill. */
+function isTemporalDuration(value) {
+  return value?.[Symbol.toStringTag] === 'Temporal.Duration';
+}
+
+/**
+ * Whether an argument is an options object. A `Temporal.Duration` has no enumerable property, so it would pass for empty
+ * options.
+ *
+ * @type {(value: unknown) => boolean}
+ */
+function isOptions(value) {
+  return typeof value === 'object' && value !== null && !isTemporalDuration(value);
 }
 
 /** @type {(name: string, value: unknown) => string} */
@@ -105,13 +146,36 @@ function grantJson(value) {
   return JSON.stringify(value, (_, field) => (typeof field === 'bigint' ? field.toString() : field));
 }
 
-/** @type {(name: string, value: unknown) => number} */
+/** @type {(name: string, value: unknown) => number} Converts a `Duration` to seconds. */
 function seconds(name, value) {
-  if (typeof value !== 'number') throw typeError(name, 'a number of seconds', value);
-  if (!(value >= 0 && value < Infinity)) {
-    throw new TicketInvalidInput(`${name} must be a finite, non-negative number of seconds, not ${value}`);
+  const secs = typeof value === 'number' ? value : totalSeconds(name, value);
+  if (!(secs >= 0 && secs < Infinity)) {
+    throw new TicketInvalidInput(`${name} must be a finite, non-negative number of seconds, not ${secs}`);
   }
-  return value;
+  return secs;
+}
+
+/** @type {(name: string, value: any) => number} */
+function totalSeconds(name, value) {
+  if (typeof value !== 'object' || value === null) throw typeError(name, DURATION_FORMS, value);
+  const calendarUnit = CALENDAR_UNITS.find((unit) => value[unit]);
+  if (calendarUnit) throw new TicketInvalidInput(`${name}: ${calendarUnit} have no fixed length; use days or a smaller unit`);
+  if (!isTemporalDuration(value)) checkUnits(name, value);
+  try {
+    return Temporal.Duration.from(value).total('seconds');
+  } catch (/** @type {any} */ cause) {
+    if (cause.name === 'TypeError') throw typeError(name, DURATION_FORMS, value);
+    if (cause.name !== 'RangeError') throw cause;
+    throw new TicketInvalidInput(`${name}: the units must be non-negative integers (${cause.message})`);
+  }
+}
+
+/** @type {(name: string, units: object) => void} Temporal ignores a misspelled unit beside a valid one, and takes `null` for 0. */
+function checkUnits(name, units) {
+  for (const [unit, amount] of Object.entries(units)) {
+    if (![...FIXED_UNITS, ...CALENDAR_UNITS].includes(unit)) throw unknownName(name, 'unit', unit, FIXED_UNITS);
+    if (amount !== undefined && typeof amount !== 'number') throw typeError(`${name}.${unit}`, 'a number', amount);
+  }
 }
 
 /** @type {(name: string, value: unknown) => number | undefined} */
@@ -152,14 +216,17 @@ function bytes(name, value) {
  * @type {(what: string, value: any, known: readonly string[]) => Record<string, unknown>}
  */
 function options(what, value, known) {
-  if (typeof value !== 'object' || value === null) throw typeError(what, 'an object', value);
+  if (!isOptions(value)) throw typeError(what, 'an object of options', value);
   for (const name in value) {
-    if (!known.includes(name)) {
-      const message = `${what}: unknown option ${name}; valid options are ${known.join(', ')}`;
-      throw Object.assign(new TypeError(message), { code: 'ERR_INVALID_ARG_VALUE' });
-    }
+    if (!known.includes(name)) throw unknownName(what, 'option', name, known);
   }
   return value;
+}
+
+/** @type {(what: string, kind: 'option' | 'unit', name: string, known: readonly string[]) => TypeError} */
+function unknownName(what, kind, name, known) {
+  const message = `${what}: unknown ${kind} ${name}; valid ${kind}s are ${known.join(', ')}`;
+  return Object.assign(new TypeError(message), { code: 'ERR_INVALID_ARG_VALUE' });
 }
 
 /** @type {(value: unknown) => object | undefined} */
@@ -224,4 +291,4 @@ function signal(value) {
   return value;
 }
 
-module.exports = { bytes, flag, grantJson, integer, keys, optionalSeconds, options, seconds, settings, signal, text, typeError, u64, withEnvironment };
+module.exports = { bytes, flag, grantJson, integer, isOptions, keys, optionalSeconds, options, seconds, settings, signal, text, typeError, u64, withEnvironment };

@@ -3,26 +3,26 @@
 // The arguments of acquires and blocks.
 
 /**
- * Options for an acquire. Durations are in seconds; fractions are rounded up.
+ * Options for an acquire. A number is seconds, and durations are rounded up to whole seconds.
  *
  * @typedef {object} AcquireOptions
- * @property {number | undefined} [wait] How long to wait for the lock, 0 to 86400. 0 is a try-lock, which never queues.
+ * @property {Duration | undefined} [wait] How long to wait for the lock, 0 to 86400. 0 is a try-lock, which never queues.
  *   Default: 30.
- * @property {number | undefined} [deadline] A limit on the wait for the grant, which is not rounded and also
+ * @property {Duration | undefined} [deadline] A limit on the wait for the grant, which is not rounded and also
  *   applies to an unresponsive server. The acquire is then cancelled, and rejects with `TicketTimeout`, or with
  *   `TicketNotConnected` if no server is responding. `wait` still applies. Renewing the late grant of a `hold`
  *   can add up to 5 s. Default: none.
  * @property {boolean | undefined} [resolve] Verifies an acquire that got no response, and starts a new one if it was not
  *   granted. The call then rejects with `TicketIndeterminate` only if the verification fails. Default: `false`.
- * @property {number | undefined} [lease] The lease TTL, 1 to 250, after which the server releases the lock. It should
+ * @property {Duration | undefined} [lease] The lease TTL, 1 to 250, after which the server releases the lock. It should
  *   exceed the slowest run of the critical section. Default: 60.
  * @property {boolean | undefined} [shared] Acquires a read lock, which excludes only exclusive holders. Not for multiple
  *   locks, and not together with `limit`.
  * @property {number | undefined} [limit] Acquires a semaphore's permit: the maximum number of holders, 1 to 65535. Not
  *   for multiple locks. Default: 1, an exclusive lock.
- * @property {number | undefined} [minRemaining] The minimum lease time that must remain when the grant arrives. A grant
+ * @property {Duration | undefined} [minRemaining] The minimum lease time that must remain when the grant arrives. A grant
  *   with less is released. Default: no minimum.
- * @property {number | undefined} [holdAtLeast] Keeps the lock held for this long after the grant, up to the server's
+ * @property {Duration | undefined} [holdAtLeast] Keeps the lock held for this long after the grant, up to the server's
  *   `--max-hold`, so that a short scheduled job runs only once. The server defers an earlier release, even if the process
  *   exits. A shorter `lease` is raised to it, up to 250. Default: 0.
  * @property {AbortSignal | undefined} [signal] Aborting the signal rejects the acquire with the signal's reason. The
@@ -30,13 +30,13 @@
  */
 
 /**
- * The options of `hold` that differ from those of an acquire. Durations are in seconds; fractions are rounded up.
+ * The options of `hold` that differ from those of an acquire. A number is seconds, and durations are rounded up to whole seconds.
  *
  * @typedef {object} HoldDurations
- * @property {number | undefined} [wait] How long to wait for the lock, 0 to 86400. Default: 60, or 0 for `tryHold`.
- * @property {number | undefined} [lease] The lease TTL, 1 to 250. It bounds both the outage that the holder survives and
+ * @property {Duration | undefined} [wait] How long to wait for the lock, 0 to 86400. Default: 60, or 0 for `tryHold`.
+ * @property {Duration | undefined} [lease] The lease TTL, 1 to 250. It bounds both the outage that the holder survives and
  *   how long a crashed holder keeps the lock. Default: 30.
- * @property {number | undefined} [keep] The maximum time to auto-renew the lease. It never shortens the first lease, so a
+ * @property {Duration | undefined} [keep] The maximum time to auto-renew the lease. It never shortens the first lease, so a
  *   short limit also needs a short `lease`. With 0, the lease is the time limit. Default: the server's `--max-hold`.
  */
 
@@ -47,6 +47,7 @@
  */
 
 /**
+ * @import { Duration } from './input.js'
  * @import { OptionTable } from './native.js'
  *
  * @typedef {ReturnType<typeof acquireParams>} AcquireParams
@@ -95,7 +96,7 @@ function encode(table, options, isHold = false) {
 function acquireParams(keys, wait, lease) {
   /** @type {Record<string, unknown>} */
   let options = { wait, lease };
-  if (typeof wait === 'object') {
+  if (input.isOptions(wait)) {
     if (lease !== undefined) throw input.typeError('lease', 'passed in the options object', lease);
     options = input.options('options', wait, ACQUIRE_OPTIONS);
   }
@@ -124,11 +125,11 @@ function campaignParams(options, known = optionNames(CAMPAIGN)) {
  * @param {any[]} args
  */
 function isUnscoped(args) {
-  return args.length === 0 || (args.length === 1 && isOptions(args[0]));
+  return args.length === 0 || (args.length === 1 && isMeantAsOptions(args[0]));
 }
 
 /** @param {any} value */
-function isOptions(value) {
+function isMeantAsOptions(value) {
   return typeof value === 'object' && value !== null && typeof value.then !== 'function';
 }
 
@@ -139,7 +140,7 @@ function isOptions(value) {
  * @type {(first: any, second: any) => [any, any]}
  */
 function splitCallback(first, second) {
-  return second === undefined && !isOptions(first) ? [undefined, first] : [first, second];
+  return second === undefined && !isMeantAsOptions(first) ? [undefined, first] : [first, second];
 }
 
 /** @param {unknown} fn */

@@ -105,8 +105,8 @@ test('the client and server packages run a test without a compiler', { skip }, a
   assert.deepEqual(run(path.join(bin, 'ticketing'), ['--version']).split(/\s/, 2), ['ticketing', version]);
   const server = new Process(t, path.join(bin, 'ticketing-server'), ['--in-memory', '--listen', '127.0.0.1:0']);
   const [, addr] = await server.line(/listening client=(\S+)/);
-  assert.equal(run(path.join(bin, 'ticketing'), ['--server', addr, 'lock', 'k', '--', 'echo', 'ours']), 'ours\n');
-  assert.throws(() => run(path.join(bin, 'ticketing'), ['--server', addr, 'lock', 'k', '--', 'sh', '-c', 'exit 7']), { status: 7 });
+  assert.equal(run(path.join(bin, 'ticketing'), ['--server', addr, 'hold', 'k', '--', 'echo', 'ours']), 'ours\n');
+  assert.throws(() => run(path.join(bin, 'ticketing'), ['--server', addr, 'hold', 'k', '--', 'sh', '-c', 'exit 7']), { status: 7 });
   const { code, text } = await server.stop('SIGTERM');
   assert.deepEqual([code, /stopping/.test(text)], [0, true]);
 });

@@ -135,8 +135,14 @@ export function handleError(error: unknown): string {
 export function invalidUsage(ticket: Ticket): void {
   // @ts-expect-error: a token is a bigint
   broker.release('k', 7);
-  // @ts-expect-error: seconds are numbers
+  // @ts-expect-error: a duration is not a string
   broker.acquire('k', '5');
+  // @ts-expect-error: there is no such unit
+  broker.acquire('k', { wait: { minutes: 5, second: 1 } });
+  // @ts-expect-error: a month has no fixed length
+  ticket.keep({ months: 1 });
+  // @ts-expect-error: in this position, an object has options
+  broker.acquire('k', { minutes: 5 });
   // @ts-expect-error: there is no such option
   broker.acquire('k', { leese: 5 });
   // @ts-expect-error: tryAcquire has no wait option
@@ -149,7 +155,7 @@ export function invalidUsage(ticket: Ticket): void {
   broker.acquireAll('ab');
   // @ts-expect-error: a grant has a token
   broker.adopt({ key: 'k' });
-  // @ts-expect-error: seconds are numbers
+  // @ts-expect-error: the limit is required
   ticket.keep();
   // @ts-expect-error: addrs is required
   new TicketBroker({ secret: 'a secret of 16+ bytes' });
@@ -172,7 +178,7 @@ export async function hold(options: import('ticketing').HoldOptions): Promise<bi
   fromEnv({ addrs: 'a' });
   // @ts-expect-error: hold always resolves
   broker.hold('k', { resolve: false }, () => {});
-  const { value = 0 } = await broker.tryHold(['a', 'b'], { holdAtLeast: 30, keep: 60 }, ({ tokens }) => tokens.size);
+  const { value = 0 } = await broker.tryHold(['a', 'b'], { holdAtLeast: { seconds: 30 }, keep: 60 }, ({ tokens }) => tokens.size);
   return broker.hold('k', options, async ({ token }, signal) => (signal.aborted ? BigInt(value) : token));
 }
 

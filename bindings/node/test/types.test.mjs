@@ -32,6 +32,12 @@ test('valid TypeScript compiles and invalid TypeScript does not', async (t) => {
   assert.equal(compile('--module', 'commonjs', 'types.cts'), '');
 });
 
+test('every duration accepts the Temporal.Duration of the standard library', async (t) => {
+  const { directory, compile } = await strictProject(t);
+  await cp(path.join(packageRoot, 'test', 'types-temporal.mts'), path.join(directory, 'temporal.mts'));
+  assert.equal(compile('--module', 'nodenext', '--lib', 'esnext', 'temporal.mts'), '');
+});
+
 test('the compiler names a misspelled option in every options type', async (t) => {
   const { directory, compile } = await strictProject(t);
   const calls = {

@@ -140,7 +140,7 @@ export class TicketBroker {
     /**
      * Overload that takes `wait` and `lease` as positional arguments.
      */
-    acquire(key: string, wait?: number | undefined, lease?: number | undefined): Acquire;
+    acquire(key: string, wait?: number | TemporalDuration | undefined, lease?: Duration | undefined): Acquire;
     acquire(key: string, options?: AcquireOptions | undefined): Acquire;
     /**
      * Acquires 1 to 256 distinct locks for a fixed lease, all or nothing. Duplicate keys are dropped. Free keys take one round
@@ -163,7 +163,7 @@ export class TicketBroker {
     /**
      * Overload that takes `wait` and `lease` as positional arguments.
      */
-    acquireAll(keys: Keys, wait?: number | undefined, lease?: number | undefined): AcquireAll;
+    acquireAll(keys: Keys, wait?: number | TemporalDuration | undefined, lease?: Duration | undefined): AcquireAll;
     acquireAll(keys: Keys, options?: AcquireOptions | undefined): AcquireAll;
     /**
      * Tries once to acquire the lock for a fixed lease, without queueing. Rejects with `TicketTimeout` if the lock is held.
@@ -172,7 +172,7 @@ export class TicketBroker {
     /**
      * Overload that takes `lease` as a positional argument.
      */
-    tryAcquire(key: string, lease?: number | undefined): Acquire;
+    tryAcquire(key: string, lease?: number | TemporalDuration | undefined): Acquire;
     tryAcquire(key: string, options?: Omit<AcquireOptions, "wait"> | undefined): Acquire;
     /**
      * Waits to win the election `name`, runs `fn` as its leader, and resigns however `fn` exits. Settles with the result
@@ -253,11 +253,11 @@ export class TicketBroker {
     /**
      * Waits until a connection is ready to serve acquires. Rejects with `TicketAuthError`, `TicketTlsError` or
      * `TicketWrongDomain` as soon as every connection fails for that reason, with `TicketNotConnected` after `timeout`
-     * seconds (default 10), and with `TicketClosed` if the client is closed.
+     * (default 10 s), and with `TicketClosed` if the client is closed.
      *
      * A new client is still connecting, so a `timeout` of 0 can fail although the servers are healthy.
      */
-    waitReady(timeout?: number): Promise<void>;
+    waitReady(timeout?: Duration): Promise<void>;
     /** Returns the status of each connection, in address order. */
     connections(): ConnectionStatus[];
     /**
@@ -329,10 +329,10 @@ export type BrokerOptions = {
      */
     clientName?: string | undefined;
     /**
-     * How long `close` waits for running blocks and terms, in seconds. They
-     * stay renewed meanwhile. At the limit, their loss signals abort and their leases are left to expire. Default: 5.
+     * How long `close` waits for running blocks and terms. They stay renewed
+     * meanwhile. At the limit, their loss signals abort and their leases are left to expire. Default: 5 s.
      */
-    drainTimeout?: number | undefined;
+    drainTimeout?: Duration | undefined;
 };
 
 /**
@@ -368,6 +368,24 @@ export type TlsOptions = {
      */
     dangerouslyAcceptAnyCertificate?: boolean | undefined;
 };
+
+/**
+ * A duration: a number of seconds, a `Temporal.Duration`, or an object of units such as `{ minutes: 5 }`. A day is 24
+ * hours. Weeks, months and years are rejected with `TicketInvalidInput`, because Temporal gives them no fixed length.
+ */
+export type Duration = number | TemporalDuration | DurationUnits;
+
+/**
+ * A `Temporal.Duration`. This type does not need the compiler's library `esnext.temporal`.
+ */
+export type TemporalDuration = {
+    readonly [Symbol.toStringTag]: "Temporal.Duration";
+};
+
+/**
+ * The sum of one or more units, each a non-negative integer.
+ */
+export type DurationUnits = { readonly [Unit in "days" | "hours" | "minutes" | "seconds" | "milliseconds" | "microseconds" | "nanoseconds"]?: number | undefined; };
 
 /**
  * A held lock. Release it with `release`, which reports whether it was still held.
@@ -430,7 +448,7 @@ export class Ticket {
      */
     remaining(): number;
     /**
-     * Extends the lease to `lease` seconds from now, 1 to 250; fractions are rounded up. Tokens do not change.
+     * Extends the lease to `lease` from now, 1 to 250 s, rounded up to whole seconds. Tokens do not change.
      * `remaining` reflects the new expiry, which is never earlier than the previous one. Retries for up to 5 s.
      *
      * If the call rejects, the previous expiry stands:
@@ -443,9 +461,9 @@ export class Ticket {
      *
      * If the renewal fails for multiple locks, the error describes one and lists the rest in `others`.
      */
-    renew(lease: number): Promise<void>;
+    renew(lease: Duration): Promise<void>;
     /**
-     * Auto-renews the lease whenever a third of it has elapsed, for at most `upTo` seconds from now, until the ticket is
+     * Auto-renews the lease whenever a third of it has elapsed, for at most `upTo` from now, until the ticket is
      * released, detached or disposed of. Renewal continues while the event loop is blocked. The returned object reports
      * the loss of the lock, or of any one of multiple locks. Renewal also ends if the ticket of an `acquire` is
      * garbage-collected.
@@ -455,14 +473,14 @@ export class Ticket {
      * process warning if `upTo` exceeds the server's `--max-hold`.
      *
      * ```js
-     * const { signal } = ticket.keep(6 * 3600);
+     * const { signal } = ticket.keep({ hours: 6 });
      * await writeReport({ signal });
      * await ticket.release();
      * ```
      *
      * Auto-renewal does not keep the process alive. CPU-bound code must call `signal.throwIfAborted()` between steps.
      */
-    keep(upTo: number): Kept;
+    keep(upTo: Duration): Kept;
     /**
      * Releases the lock. Retries for up to 5 s, on any usable connection. Rejects with `TicketNotHeld` if the lease had
      * expired, and with `TicketReleaseUnconfirmed` if no response arrived.
@@ -560,41 +578,41 @@ export type LossReason = "time_limit" | "lease_expiring" | "renewal_rejected" | 
 export type HoldOptions = HoldDurations & Omit<AcquireOptions, "wait" | "lease" | "resolve">;
 
 /**
- * The options of `hold` that differ from those of an acquire. Durations are in seconds; fractions are rounded up.
+ * The options of `hold` that differ from those of an acquire. A number is seconds, and durations are rounded up to whole seconds.
  */
 export type HoldDurations = {
     /**
      * How long to wait for the lock, 0 to 86400. Default: 60, or 0 for `tryHold`.
      */
-    wait?: number | undefined;
+    wait?: Duration | undefined;
     /**
      * The lease TTL, 1 to 250. It bounds both the outage that the holder survives and
      * how long a crashed holder keeps the lock. Default: 30.
      */
-    lease?: number | undefined;
+    lease?: Duration | undefined;
     /**
      * The maximum time to auto-renew the lease. It never shortens the first lease, so a
      * short limit also needs a short `lease`. With 0, the lease is the time limit. Default: the server's `--max-hold`.
      */
-    keep?: number | undefined;
+    keep?: Duration | undefined;
 };
 
 /**
- * Options for an acquire. Durations are in seconds; fractions are rounded up.
+ * Options for an acquire. A number is seconds, and durations are rounded up to whole seconds.
  */
 export type AcquireOptions = {
     /**
      * How long to wait for the lock, 0 to 86400. 0 is a try-lock, which never queues.
      * Default: 30.
      */
-    wait?: number | undefined;
+    wait?: Duration | undefined;
     /**
      * A limit on the wait for the grant, which is not rounded and also
      * applies to an unresponsive server. The acquire is then cancelled, and rejects with `TicketTimeout`, or with
      * `TicketNotConnected` if no server is responding. `wait` still applies. Renewing the late grant of a `hold`
      * can add up to 5 s. Default: none.
      */
-    deadline?: number | undefined;
+    deadline?: Duration | undefined;
     /**
      * Verifies an acquire that got no response, and starts a new one if it was not
      * granted. The call then rejects with `TicketIndeterminate` only if the verification fails. Default: `false`.
@@ -604,7 +622,7 @@ export type AcquireOptions = {
      * The lease TTL, 1 to 250, after which the server releases the lock. It should
      * exceed the slowest run of the critical section. Default: 60.
      */
-    lease?: number | undefined;
+    lease?: Duration | undefined;
     /**
      * Acquires a read lock, which excludes only exclusive holders. Not for multiple
      * locks, and not together with `limit`.
@@ -619,13 +637,13 @@ export type AcquireOptions = {
      * The minimum lease time that must remain when the grant arrives. A grant
      * with less is released. Default: no minimum.
      */
-    minRemaining?: number | undefined;
+    minRemaining?: Duration | undefined;
     /**
      * Keeps the lock held for this long after the grant, up to the server's
      * `--max-hold`, so that a short scheduled job runs only once. The server defers an earlier release, even if the process
      * exits. A shorter `lease` is raised to it, up to 250. Default: 0.
      */
-    holdAtLeast?: number | undefined;
+    holdAtLeast?: Duration | undefined;
     /**
      * Aborting the signal rejects the acquire with the signal's reason. The
      * waiter leaves the queue, and a late grant is released.
@@ -697,7 +715,7 @@ export class Tickets {
      */
     remaining(): number;
     /**
-     * Extends the lease to `lease` seconds from now, 1 to 250; fractions are rounded up. Tokens do not change.
+     * Extends the lease to `lease` from now, 1 to 250 s, rounded up to whole seconds. Tokens do not change.
      * `remaining` reflects the new expiry, which is never earlier than the previous one. Retries for up to 5 s.
      *
      * If the call rejects, the previous expiry stands:
@@ -710,9 +728,9 @@ export class Tickets {
      *
      * If the renewal fails for multiple locks, the error describes one and lists the rest in `others`.
      */
-    renew(lease: number): Promise<void>;
+    renew(lease: Duration): Promise<void>;
     /**
-     * Auto-renews the lease whenever a third of it has elapsed, for at most `upTo` seconds from now, until the ticket is
+     * Auto-renews the lease whenever a third of it has elapsed, for at most `upTo` from now, until the ticket is
      * released, detached or disposed of. Renewal continues while the event loop is blocked. The returned object reports
      * the loss of the lock, or of any one of multiple locks. Renewal also ends if the ticket of an `acquire` is
      * garbage-collected.
@@ -722,14 +740,14 @@ export class Tickets {
      * process warning if `upTo` exceeds the server's `--max-hold`.
      *
      * ```js
-     * const { signal } = ticket.keep(6 * 3600);
+     * const { signal } = ticket.keep({ hours: 6 });
      * await writeReport({ signal });
      * await ticket.release();
      * ```
      *
      * Auto-renewal does not keep the process alive. CPU-bound code must call `signal.throwIfAborted()` between steps.
      */
-    keep(upTo: number): Kept;
+    keep(upTo: Duration): Kept;
     /**
      * Releases the lock. Retries for up to 5 s, on any usable connection. Rejects with `TicketNotHeld` if the lease had
      * expired, and with `TicketReleaseUnconfirmed` if no response arrived.
@@ -830,22 +848,22 @@ export interface AcquireAll extends Acquiring<Tickets> {
 }
 
 /**
- * Options for `campaign`. Durations are in seconds; fractions are rounded up.
+ * Options for `campaign`. A number is seconds, and durations are rounded up to whole seconds.
  */
 export type CampaignOptions = {
     /**
      * How long to wait to be elected, 0 to 86400. Default: no limit.
      */
-    wait?: number | undefined;
+    wait?: Duration | undefined;
     /**
      * An unrounded limit on the wait, as for `acquire`.
      */
-    deadline?: number | undefined;
+    deadline?: Duration | undefined;
     /**
      * The auto-renewed lease, 1 to 250. A crashed leader is replaced within this
      * time. Default: 10.
      */
-    lease?: number | undefined;
+    lease?: Duration | undefined;
     /**
      * Aborting the signal withdraws the candidate, and rejects the campaign
      * with the signal's reason. It has no effect after the election.
@@ -872,10 +890,10 @@ export interface Elector {
      * immediately. Within the function or a callback that it created, `stop` does not wait; to end only the current term,
      * use `Ticket.stepDown`. A second call, or one before `start`, emits a warning.
      *
-     * Rejects with `TicketTimeout` after `timeout` seconds (default: no limit). The lease then stays renewed until the
+     * Rejects with `TicketTimeout` after `timeout` (default: no limit). The lease then stays renewed until the
      * function exits.
      */
-    stop(timeout?: number): Promise<void>;
+    stop(timeout?: Duration): Promise<void>;
     /** Stops the elector if it is running, for `await using`. */
     [Symbol.asyncDispose](): Promise<void>;
 }
@@ -888,7 +906,7 @@ export type ElectorOptions = {
      * The auto-renewed lease, 1 to 250 seconds. A crashed leader is replaced within
      * this time. Default: 10.
      */
-    lease?: number | undefined;
+    lease?: Duration | undefined;
 };
 
 /**
@@ -945,9 +963,9 @@ export type GrantLike = {
 };
 
 /**
- * Options for `adopt`. A number is the `lease`.
+ * Options for `adopt`. A number or a `Temporal.Duration` is the `lease`.
  */
-export type AdoptOptions = Pick<AcquireOptions, "lease"> | number;
+export type AdoptOptions = Pick<AcquireOptions, "lease"> | number | TemporalDuration;
 
 /** The status of one connection. */
 export interface ConnectionStatus {
@@ -1078,12 +1096,12 @@ export class TicketNotConnected extends TicketError {
 export class TicketIndeterminate extends TicketError {
     readonly code: "indeterminate";
     /**
-     * Queries the leader for the outcome, for up to `timeout` seconds (default 5). Resolves to a ticket if the lock is
+     * Queries the leader for the outcome, for up to `timeout` (default 5 s). Resolves to a ticket if the lock is
      * held, or to `null` if it was not acquired and never will be.
      *
      * Rejects with `TicketIndeterminate` if the outcome is still unknown. The call can then be retried.
      */
-    verify(timeout?: number): Promise<Ticket | null>;
+    verify(timeout?: Duration): Promise<Ticket | null>;
 }
 
 /** The grant arrived with too little lease time left, and was released. */

@@ -29,6 +29,12 @@
  */
 
 /**
+ * The options of `Locked`, with the durations that this module computes with in seconds.
+ *
+ * @typedef {LockedOptions & { wait: number | undefined, lease: number, holdAtLeast: number | undefined }} ValidOptions
+ */
+
+/**
  * @import { AcquireOptions, HoldOptions } from '../params.js'
  * @import { Ticket } from '../ticket.js'
  * @import { Schedule } from './schedule.js'
@@ -141,7 +147,7 @@ function currentTicket() {
   return ticket;
 }
 
-/** @type {(key: unknown, options: LockedOptions, method: Function) => LockedOptions} Also applies the defaults. */
+/** @type {(key: unknown, options: LockedOptions, method: Function) => ValidOptions} Also applies the defaults. */
 function validate(key, options, method) {
   if (typeof key !== 'string' && typeof key !== 'function') throw input.typeError('key', 'a string or a function', key);
   if (typeof key === 'string' && /[#$]\{/.test(key)) {
@@ -155,21 +161,22 @@ function validate(key, options, method) {
   if (skip !== undefined) input.flag('skip', skip);
   if (resolve !== undefined) input.flag('resolve', resolve);
   checkBlock({ ...others, lease }, method);
-  return { ...others, lease, skip };
+  const [wait, holdAtLeast] = [input.optionalSeconds('wait', others.wait), input.optionalSeconds('holdAtLeast', others.holdAtLeast)];
+  return { ...others, wait, lease: input.seconds('lease', lease), holdAtLeast, skip };
 }
 
 /**
  * The wait of a running BullMQ job outlasts the lease of a crashed holder. Such a job cannot be delayed, and BullMQ attempts
  * it once by default, so a timeout would fail it permanently.
  *
- * @type {(options: HoldOptions, job: any) => number}
+ * @type {(options: ValidOptions, job: any) => number}
  */
 function defaultWait(options, job) {
   if (!(job?.attemptsStarted > 0)) return DEFAULT_WAIT;
-  return Math.min(Math.max(options.lease ?? 0, options.holdAtLeast ?? 0) + DEFAULT_WAIT, retryWait(options));
+  return Math.min(Math.max(options.lease, options.holdAtLeast ?? 0) + DEFAULT_WAIT, retryWait(options));
 }
 
-/** @type {(options: HoldOptions) => number} Returns a wait that outlasts the longest lease and the minimum hold. */
+/** @type {(options: ValidOptions) => number} Returns a wait that outlasts the longest lease and the minimum hold. */
 function retryWait({ holdAtLeast = 0 }) {
   return Math.min(Math.max(MAX_LEASE, holdAtLeast) + RETRY_MARGIN, MAX_WAIT);
 }

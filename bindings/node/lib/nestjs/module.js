@@ -114,7 +114,7 @@ class TicketingModule {
     const create = async (/** @type {unknown[]} */ ...dependencies) => {
       const brokerOptions = await useFactory(...dependencies);
       const broker = new TicketBroker(brokerOptions);
-      drains.set(broker, new Drain(brokerOptions.drainTimeout));
+      drains.set(broker, new Drain(input.optionalSeconds('drainTimeout', brokerOptions.drainTimeout)));
       return broker;
     };
     const providers = [{ provide: TicketBroker, useFactory: create, inject }];

@@ -87,7 +87,7 @@ function check(history) {
 }
 
 describe('no firing runs twice and no work overlaps', () => {
-  test('NestJS', (t) => deploy(t, 'nestjs.mts', { ...EVERY_SECOND, 'holdAtLeast: 30': 'holdAtLeast: 0.5' }));
+  test('NestJS', (t) => deploy(t, 'nestjs.mts', { ...EVERY_SECOND, '{ seconds: 30 }': '{ milliseconds: 500 }' }));
 
   test('node-cron', (t) => deploy(t, 'node-cron.mjs', EVERY_SECOND));
 

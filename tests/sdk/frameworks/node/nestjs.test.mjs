@@ -93,6 +93,8 @@ test("the default wait of a method that receives a running job outlasts a crashe
   const { addr } = await startServer(t);
   const cases = [[{}, 90], [{ lease: 120 }, 180], [{ lease: 10, holdAtLeast: 40 }, 100], [{ lease: 250 }, 255], [{ wait: 5 }, 5], [{ skip: true }, 0]];
   cases.push([{ holdAtLeast: 3600 }, 3605], [{ holdAtLeast: 86_400 }, 86_400]);
+  const twoMinutes = Temporal.Duration.from({ minutes: 2 });
+  cases.push([{ lease: twoMinutes }, 180], [{ wait: twoMinutes }, 120], [{ holdAtLeast: { hours: 1 } }, 3605]);
   for (const [options, expected] of cases) {
     const Jobs = service([Locked('k', options)]);
     const app = await boot(t, addr, Jobs);
@@ -195,7 +197,7 @@ test('the error at the drainTimeout says whether the method started', async (t) 
     return once(currentTicket().lossSignal, 'abort');
   });
   Jobs.prototype.beforeApplicationShutdown = () => outcomes;
-  const module = { module: class App {}, imports: [TicketingModule.forRoot({ addrs: addr, drainTimeout: 0.2 })], providers: [Jobs] };
+  const module = { module: class App {}, imports: [TicketingModule.forRoot({ addrs: addr, drainTimeout: { milliseconds: 200 } })], providers: [Jobs] };
   const app = await NestFactory.createApplicationContext(module, { logger: false, abortOnError: false });
   t.after(() => app.close());
   const running = app.get(Jobs).run();
@@ -249,10 +251,12 @@ test('invalid configuration fails at startup and names the method and the remedy
     [/pass a function/, Locked('order:#{id}')],
     [/unknown option ttl.*keep.*skip/, Locked('k', { ttl: 5 })],
     [/unknown option throwOnReleaseError/, Locked('k', { throwOnReleaseError: true })],
-    [/lease.*250/, Locked(String, { lease: 30_000 })],
+    [/lease.*250.*milliseconds/, Locked(String, { lease: 30_000 })],
+    [/holdAtLeast: unknown unit minute/, Locked('k', { holdAtLeast: { minute: 1 } })],
+    [/not a Temporal.Duration/, Locked('k', Temporal.Duration.from('PT1M'))],
     [/keep must be/, Locked('k', { keep: true })],
     [/holdAtLeast.*below.*interval of 60 s/, Locked('k', { holdAtLeast: 60 }), Cron('* * * * *')],
-    [/holdAtLeast.*below.*interval of 10 s/, Cron('*/25 * * * * *'), Locked('k', { holdAtLeast: 20 })],
+    [/holdAtLeast.*below.*interval of 10 s/, Cron('*/25 * * * * *'), Locked('k', { holdAtLeast: { seconds: 20 } })],
     [/use @Cron or an elector/, Interval(1000), Locked('k')],
   ];
   for (const [{ source }, ...decorators] of cases) {

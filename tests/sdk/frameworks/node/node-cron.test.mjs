@@ -9,11 +9,11 @@ import { connect, start, startServer, until } from '../../../../bindings/node/te
 test('a claim ends with a deferred release after distributedLease, also if the client closes', async (t) => {
   const server = await startServer(t, '--admin', '127.0.0.1:0');
   const [, admin] = await server.line(/listening.*admin=(127\.0\.0\.1:\d+)/);
-  for (const secs of [200, 3600]) {
+  for (const [secs, ttl] of [[200, 200_000], [3600, 3_600_000], [600, Temporal.Duration.from('PT10M')], [300, { minutes: 5 }]]) {
     const broker = connect(t, server.addr);
     await broker.waitReady(60);
     const { shouldRun } = createCoordinator(broker);
-    assert.deepEqual([await shouldRun(`job${secs}`, secs * 1000), await shouldRun(`job${secs}`, secs * 1000)], [true, false]);
+    assert.deepEqual([await shouldRun(`job${secs}`, ttl), await shouldRun(`job${secs}`, ttl)], [true, false]);
     await broker.close();
     const lock = await (await fetch(`http://${admin}/locks/job${secs}`)).json();
     assert.ok(lock.finished && lock.lease_left_seconds > secs / 2 && lock.lease_left_seconds <= secs + 1, JSON.stringify(lock));

@@ -21,7 +21,7 @@ const JOB = "{ id: '1', data: { tenant: 'acme' } }";
 const CASES = [
   { name: 'nestjs.mts', call: 'app.get(Billing).charge("acme")' },
   // The minimum hold would skip the later calls, and a firing of the schedule would compete with them.
-  { name: 'nestjs.mts', call: 'app.get(Billing).sendInvoices()', replacements: { "@Cron('0 * * * *')": '', 'skip: true, holdAtLeast: 30': '' } },
+  { name: 'nestjs.mts', call: 'app.get(Billing).sendInvoices()', replacements: { "@Cron('0 * * * *')": '', 'skip: true, holdAtLeast: { seconds: 30 }': '' } },
   { name: 'nestjs-bullmq.mts', call: `app.get(Exports).process(${JOB})` },
   { name: 'node-cron.mjs', call: 'run({ date: new Date() })', replacements: { "'0 * * * *'": "'0 0 29 2 *'" } },
   { name: 'bullmq.mjs', call: `processJob(${JOB})` },
