@@ -36,6 +36,30 @@ class ProgramsTest < Minitest::Test
     assert_equal 0, Sidekiq::RetrySet.new.size
   end
 
+  def test_a_job_that_has_started_fails_instead_of_being_postponed
+    start_worker
+    SettleWorker.perform_async('nested-worker')
+    Support.until('the worker to end') { (Sidekiq::RetrySet.new.size + Sidekiq::ScheduledSet.new.size).positive? }
+    assert_equal [1, 0], [Sidekiq::RetrySet.new.size, Sidekiq::ScheduledSet.new.size]
+
+    SettleJob.perform_later('nested-job')
+    attempts = -> { events.count('settled nested-job') }
+    Support.until('the job to give up') { run_scheduled_jobs && (events.grep(/gave up/).any? || attempts.call > 2) }
+    assert_equal 2, attempts.call
+  end
+
+  def test_a_job_joins_the_queue_of_its_key
+    broker = start_worker
+    broker.hold(%w[account:1 account:2]) do
+      SettleJob.perform_later(1)
+      SettleWorker.perform_async(2)
+      %w[account:1 account:2].each do |key|
+        Support.until("a waiter for #{key}") { run_scheduled_jobs && broker.status(key).waiters.positive? }
+      end
+      assert_empty events
+    end
+  end
+
   def test_a_daily_job_succeeds_once_although_its_first_attempt_fails
     start_worker
     2.times { NightlyJob.perform_later('2026-03-14') }

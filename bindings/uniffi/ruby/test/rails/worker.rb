@@ -22,6 +22,7 @@ end
 
 def settle(id)
   record("settled #{id}")
+  $broker.hold("account:#{id}", wait: 0) { nil } if id.to_s.start_with?('nested')
 end
 
 # Contention must use up neither these attempts nor Sidekiq's.
