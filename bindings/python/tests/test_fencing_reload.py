@@ -1,6 +1,7 @@
-"""After a guard, a SQLAlchemy session shows the previous holder's writes or warns, and keeps its pending changes."""
+"""After a guard, a SQLAlchemy session shows the previous holder's writes and keeps its pending changes, or the guard raises."""
 
 import asyncio
+import contextlib
 import pickle
 import warnings
 from collections.abc import Iterator
@@ -10,13 +11,14 @@ from typing import Any
 
 import pytest
 from fences import Database, FakeTicket
-from sqlalchemy import JSON, ForeignKey, PickleType, create_engine, event, inspect, literal, select
+from sqlalchemy import JSON, Column, ForeignKey, PickleType, Table, create_engine, event, inspect, literal, select
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from sqlalchemy.ext.mutable import MutableDict
 from sqlalchemy.orm import (
     DeclarativeBase,
     Mapped,
     Session,
+    attribute_keyed_dict,
     composite,
     defer,
     joinedload,
@@ -26,10 +28,10 @@ from sqlalchemy.orm import (
     registry,
     relationship,
     with_expression,
+    with_loader_criteria,
 )
-from sqlalchemy.orm.attributes import flag_modified
-from sqlalchemy.orm.exc import StaleDataError
 from ticketing import TicketWarning
+from ticketing.fencing import UnusableFence
 from ticketing.fencing.sqlalchemy import guard, guard_async
 
 TICKET = FakeTicket(7)
@@ -81,9 +83,6 @@ class Document(Base):
     tracked: Mapped[Any] = mapped_column(MutableDict.as_mutable(JSON()), default=lambda: {"nested": {}})
     pickled: Mapped[Any] = mapped_column(PickleType, default=lambda: SimpleNamespace(nested={}))
 
-    def dictionaries(self) -> list[dict[str, bool]]:
-        return [self.plain, self.array[0], self.tracked["nested"], self.pickled.nested]
-
 
 @dataclass
 class Price:
@@ -99,6 +98,26 @@ class Order(Base):
     note: Mapped[int | None] = mapped_column(deferred=True)
     item_id: Mapped[int | None] = mapped_column(ForeignKey("item.id"))
     item: Mapped[Item | None] = relationship()
+
+
+class Node(Base):
+    __tablename__ = "node"
+    id: Mapped[int] = mapped_column(primary_key=True)
+    parent_id: Mapped[int | None] = mapped_column(ForeignKey("node.id"))
+    children: Mapped[set[Node]] = relationship()
+    only_child: Mapped[Node | None] = relationship(viewonly=True, uselist=False)
+    items: Mapped[dict[int, Item]] = relationship(secondary="link", collection_class=attribute_keyed_dict("id"))
+
+
+Table("link", Base.metadata, Column("node_id", ForeignKey("node.id")), Column("item_id", ForeignKey("item.id")))
+
+
+class Opaque:
+    """Has no equality of its own."""
+
+
+def rejects(attribute: str, is_stale: bool = True) -> contextlib.AbstractContextManager[object]:
+    return pytest.raises(UnusableFence, match=f"{attribute}.*new session inside the lock") if is_stale else contextlib.nullcontext()
 
 
 @pytest.fixture
@@ -162,15 +181,13 @@ def test_column_is_current_in_every_state(session: Session, database: Database, 
 @pytest.mark.parametrize("bare", ["sqlite"], indirect=True)
 @pytest.mark.parametrize(("old", "new"), [(1, 1), (1, 2), (1, None), (None, 1), (None, None)])
 @pytest.mark.parametrize("state", ["created", "loaded", "partly expired", "deferred", "load_only", "refreshed"])
-def test_reference_warns_if_it_is_stale(session: Session, database: Database, state: str, old: int | None, new: int | None) -> None:
+def test_reference_raises_if_it_is_stale(session: Session, database: Database, state: str, old: int | None, new: int | None) -> None:
     order = order_in("loaded" if state == "refreshed" else state, session, item=old and session.get_one(Item, old))
     database.run(f"UPDATE orders SET item_id = {new or 'NULL'}")
     if state == "refreshed":
         session.refresh(order, ["item_id"])
-    with warnings.catch_warnings(record=True) as caught:
-        warnings.simplefilter("always")
+    with rejects("Order.item", old != new):
         guard(session, TICKET)
-    assert ["Order.item" in str(it.message) for it in caught] == [True] * (old != new)
 
 
 def test_pending_changes_are_neither_flushed_nor_dropped(session: Session, database: Database) -> None:
@@ -181,7 +198,7 @@ def test_pending_changes_are_neither_flushed_nor_dropped(session: Session, datab
         item.parts[0].price = 9
     session.add(Item(id=3))
     database.run("UPDATE item SET pieces = 4")
-    with pytest.warns(TicketWarning, match="a modified Part, the loaded relationship Item.parts"):
+    with pytest.warns(TicketWarning, match="reload a modified Part, which"):
         guard(session, TICKET)
     assert (item.pieces, len(session.new), len(session.dirty), len(session.deleted)) == (4, 1, 1, 1)
     tags["sale"] = 1
@@ -190,64 +207,85 @@ def test_pending_changes_are_neither_flushed_nor_dropped(session: Session, datab
     assert (item.parts[0].price, item.tags, set(session.scalars(select(Item.id)))) == (9, {"sale": 1}, {1, 3})
 
 
-@pytest.mark.parametrize(("write", "stale"), [("DELETE FROM part", "a deleted Part"), ("UPDATE part SET item_id = 2", "Part.item")])
-def test_stale_object_warns_and_stays_readable(session: Session, database: Database, write: str, stale: str) -> None:
-    part = session.get_one(Part, (1, 1))
-    assert part.item.id == 1
-    database.run(write)
-    with pytest.warns(TicketWarning, match=stale):
+WRITES = {
+    "a deleted Document": "DELETE FROM document",
+    "Document.plain": """UPDATE document SET plain = '{"new": 1}'""",
+    "Document.tracked": """UPDATE document SET tracked = '{"new": 1}'""",
+    "Item.parts": "INSERT INTO part VALUES (1, 2, 1, 1)",
+    "Lamp.parts": "INSERT INTO part VALUES (1, 2, 1, 2)",
+    "Part.item": "UPDATE part SET item_id = 2",
+    "Node.children": "UPDATE node SET parent_id = NULL",
+    "Node.only_child": "UPDATE node SET parent_id = 2 WHERE id = 1",
+    "Node.items": "UPDATE link SET item_id = 2",
+    "Account.version": "UPDATE account SET balance = 50, revision = 2",
+}
+
+
+@pytest.mark.parametrize("attribute", [None, *WRITES])
+def test_stale_data_that_cannot_be_reloaded_raises(session: Session, database: Database, attribute: str | None) -> None:
+    database.run("INSERT INTO node VALUES (1, NULL), (2, 1)", "INSERT INTO link VALUES (1, 1)")
+    objects: list[Any] = [it for kind in (Document, Lamp, Item, Part, Node, Account) for it in session.scalars(select(kind))]
+    for it in objects:
+        for name in inspect(it).mapper.relationships.keys():  # noqa: SIM118 (iteration yields the values)
+            getattr(it, name)
+    unloaded = [inspect(it).unloaded for it in objects]
+    if attribute is None:
         guard(session, TICKET)
-    assert part.price == 1
-
-
-@pytest.mark.parametrize("views", [0, 1])
-def test_edit_in_place_can_be_flagged_after_the_guard(session: Session, database: Database, views: int) -> None:
-    document = session.get_one(Document, 1)
-    for it in document.dictionaries():
-        it["paid"] = True
-    database.run(f"UPDATE document SET views = {views}")
-    with warnings.catch_warnings(record=True) as caught:
-        warnings.simplefilter("always")
+        assert [inspect(it).unloaded for it in objects] == unloaded
+        return
+    database.run(WRITES[attribute])
+    with rejects(attribute):
         guard(session, TICKET)
-    assert document.views == views
-    for column in ("plain", "array", "tracked", "pickled"):
-        flag_modified(document, column)
-    session.commit()
-    session.expire_all()
-    assert document.dictionaries() == [{"paid": True}] * 4
-    assert "the mutable value Document.plain" in str(caught[0].message)
-
-
-def test_mutable_value_that_another_holder_changed_warns(session: Session, database: Database) -> None:
-    item = session.get_one(Item, 1)
-    tags = item.tags
-    database.run("""UPDATE item SET tags = '{"new": 1}'""")
-    with pytest.warns(TicketWarning, match="the mutable value Item.tags"):
-        guard(session, TICKET)
-    assert item.tags is tags
-
-
-@pytest.mark.parametrize("is_deleted", [False, True])
-def test_version_conflict_still_fails_the_flush(session: Session, database: Database, is_deleted: bool) -> None:
-    account = session.get_one(Account, 1)
-    balance = account.balance + 1
-    if is_deleted:
-        session.delete(account)
-    database.run("UPDATE account SET balance = 50, revision = 2")
-    with warnings.catch_warnings(record=True) as caught:
-        warnings.simplefilter("always")
-        guard(session, TICKET)
-    account.balance = balance
-    with pytest.raises(StaleDataError):
-        session.commit()
-    assert "an outdated version of Account" in str(caught[0].message)
-
-    session.rollback()
-    balance = account.balance + 1
+    assert not session.in_transaction() and database.query("SELECT count(*) FROM ticketing_fence") == (0,)
     guard(session, TICKET)
-    account.balance = balance
+
+
+EDITS: dict[str, Any] = {
+    "Document.plain": lambda document, _: document.plain.update(paid=True),
+    "Document.array": lambda document, _: document.array[0].update(paid=True),
+    "Document.tracked": lambda document, _: document.tracked.update(paid=True),
+    "Document.pickled": lambda document, _: document.pickled.nested.update(paid=True),
+    "Item.parts": lambda _, item: item.parts.append(Part(maker=1, number=2, price=1)),
+}
+
+
+@pytest.mark.parametrize("attribute", EDITS)
+def test_edit_in_place_before_the_guard_raises(session: Session, attribute: str) -> None:
+    document, item = session.get_one(Document, 1), session.get_one(Item, 1)
+    EDITS[attribute](document, item)
+    with rejects(attribute):
+        guard(session, TICKET)
+
+
+@pytest.mark.parametrize(("column", "value"), [("views", "1"), ("plain", "'[1]'"), (None, None)])
+def test_assignment_raises_only_if_the_object_was_stale(session: Session, database: Database, column: str | None, value: str) -> None:
+    document, part, lamp = session.get_one(Document, 1), session.get_one(Part, (1, 1)), session.get_one(Lamp, 2)
+    assert part.item.id == 1
+    document.views, document.plain, part.item = 7, {"paid": True}, lamp
+    if column:
+        database.run(f"UPDATE document SET {column} = {value}")
+    with rejects(f"Document.{column}") if column else pytest.warns(TicketWarning, match="a modified Document"):
+        guard(session, TICKET)
+
+
+def test_own_committed_values_are_equal_in_their_stored_form(session: Session) -> None:
+    document = session.get_one(Document, 1)
+    document.plain, document.pickled = {7: (1, 2)}, Opaque()
     session.commit()
-    assert (account.balance, account.version) == (51, 3)
+    guard(session, TICKET)
+
+
+@pytest.mark.filterwarnings("ignore::ticketing.TicketWarning")
+def test_row_that_loader_criteria_hide_is_not_stale(session: Session) -> None:
+    item = session.get_one(Item, 1)
+    assert item.parts
+
+    @event.listens_for(session, "do_orm_execute")
+    def hide_items(state: Any) -> None:
+        if not state.is_column_load:
+            state.statement = state.statement.options(with_loader_criteria(Item, lambda cls: cls.id != 1, include_aliases=True))
+
+    guard(session, TICKET)
 
 
 def test_object_of_another_schema_or_shard_is_not_reloaded(session: Session, database: Database) -> None:
@@ -401,10 +439,15 @@ def test_async_session_needs_no_lazy_load(database: Database, driver: str) -> No
         engine = create_async_engine(database.sqlalchemy.replace("psycopg", driver))
         async with AsyncSession(engine) as session:
             item, part = await session.get_one(Item, 1), await session.get_one(Part, (1, 1))
-            database.run("UPDATE item SET pieces = 4", "DELETE FROM part")
-            with pytest.warns(TicketWarning, match="a deleted Part") as caught:
+            await session.refresh(item, ["parts"])
+            part.price = 2
+            database.run("UPDATE item SET pieces = 4")
+            with pytest.warns(TicketWarning, match="a modified Part") as caught:
                 await guard_async(session, TICKET)
-            assert (item.pieces, part.price, caught[0].filename) == (4, 1, __file__)
+            assert (item.pieces, item.tags, item.parts, caught[0].filename) == (4, {}, [part], __file__)
+            database.run("INSERT INTO part VALUES (1, 2, 1, 1)")
+            with rejects("Item.parts"):
+                await guard_async(session, FakeTicket(8))
         await engine.dispose()
 
     asyncio.run(main())

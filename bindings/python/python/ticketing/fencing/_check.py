@@ -137,6 +137,16 @@ def unsupported(connection: object, expected: str) -> TypeError:
     )
 
 
+def first_lock(ticket: Claims) -> tuple[str, int]:
+    """Returns a key and its token, for an error that concerns all the locks of an accepted guard."""
+    locks, grants = _split(ticket)
+    if locks:
+        return locks[0][0], int(locks[0][1])
+    parsed = json.loads(grants[0])
+    grant = cast("Mapping[str, Any]", parsed[0] if isinstance(parsed, list) else parsed)
+    return grant["key"], int(grant["token"])
+
+
 def _text(value: object) -> str | None:
     if isinstance(value, (bytes, bytearray)):
         return value.decode()

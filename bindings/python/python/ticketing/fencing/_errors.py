@@ -63,7 +63,8 @@ class ForeignDomain(FencingError):
 class UnusableFence(FencingError):
     """The fence table is missing or read-only, or cannot durably store every key and token.
 
-    Or the transaction's snapshot predates an earlier guarded commit. The message says what to do.
+    Or the transaction's snapshot predates an earlier guarded commit, or a SQLAlchemy session has stale data.
+    The message says what to do.
     """
 
     kind = "unusable_fence"

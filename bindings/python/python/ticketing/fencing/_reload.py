@@ -3,8 +3,12 @@
 Expiring them would drop pending changes by cascade, and make attribute access raise in an async session.
 """
 
+import contextlib
+import json
+import pickle
 from collections import defaultdict, deque
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field
 from datetime import date, time, timedelta
 from enum import Enum
 from functools import lru_cache
@@ -13,10 +17,10 @@ from typing import Any
 from uuid import UUID
 from weakref import WeakSet
 
-from sqlalchemy import Column, event, inspect, select, tuple_
+from sqlalchemy import JSON, Column, ColumnElement, event, inspect, select, tuple_
 from sqlalchemy.exc import InvalidRequestError
-from sqlalchemy.orm import MANYTOONE, InstanceState, Mapper, RelationshipProperty, Session, SessionTransaction
-from sqlalchemy.orm.attributes import set_committed_value
+from sqlalchemy.orm import InstanceState, Mapper, RelationshipProperty, Session, SessionTransaction, aliased
+from sqlalchemy.types import TypeEngine
 
 from .._log import logger
 from ._schemas import mixes_schemas
@@ -29,6 +33,22 @@ _MAX_GUARDS = 64
 
 #: Any other value can contain an edit that the caller has not flagged yet, which looks like another holder's write.
 _IMMUTABLE = (type(None), Number, str, bytes, date, time, timedelta, UUID, Enum)
+
+#: The loading strategies of a relationship whose attribute is not a copy of its rows.
+_NEVER_LOADED = (None, "noload", "dynamic", "write_only")
+
+#: Objects by their primary keys.
+type _Batch = dict[Any, InstanceState[Any]]
+
+
+@dataclass
+class Findings:
+    """Descriptions of the data that a reload has not updated."""
+
+    #: It differs from the database.
+    stale: set[str] = field(default_factory=set[str])
+    #: It may differ.
+    doubtful: set[str] = field(default_factory=set[str])
 
 
 class Reloader:
@@ -48,8 +68,8 @@ class Reloader:
         reloader: Reloader = session.info.get(cls) or session.info.setdefault(cls, cls(session))
         return reloader
 
-    def reload(self, session: Session, claims: object) -> set[str]:
-        """Returns a description of each kind of data that can still be stale."""
+    def reload(self, session: Session, claims: object) -> Findings:
+        """The caller must roll back if any data is stale."""
         objects: list[Any]
         is_repeated = claims in self._committed or claims in self._uncommitted
         if is_repeated:
@@ -57,11 +77,11 @@ class Reloader:
         else:
             objects = list(session.identity_map.values())
         with session.no_autoflush:
-            stale = set(_reload(session, [inspect(it) for it in objects if it is not None]))
+            findings = _reload(session, [inspect(it) for it in objects if it is not None])
         if not is_repeated:
             self._uncommitted.append(claims)
         self._attached.clear()
-        return stale
+        return findings
 
     def _on_commit(self, session: Session) -> None:
         if not session.in_nested_transaction():
@@ -79,36 +99,45 @@ class Reloader:
         self._attached.add(inspect(instance))
 
 
-def _reload(session: Session, states: Iterable[InstanceState[Any]]) -> Iterator[str]:
+def _reload(session: Session, states: Iterable[InstanceState[Any]]) -> Findings:
+    findings = Findings()
     groups: dict[tuple[Mapper[Any], tuple[str, ...]], list[InstanceState[Any]]] = defaultdict(list)
     for state in states:
-        name, loaded, origin = state.class_.__name__, state.dict, state.identity_token
-        for relationship in state.mapper.relationships:
-            if relationship.key in loaded and relationship.direction is not MANYTOONE:
-                yield f"the loaded relationship {name}.{relationship.key}"
+        name, origin = state.class_.__name__, state.identity_token
         if state.modified:
-            yield f"a modified {name}"
-        elif origin is not None:
+            findings.doubtful.add(f"a modified {name}")
+        if origin is not None:
             # Only the original query knows the schema or shard.
-            yield f"a {name} with an identity token"
+            findings.doubtful.add(f"a {name} with an identity token")
         elif mixes_schemas(session):
-            yield f"a {name} after a query whose schema_translate_map differs from the connection's"
-        elif columns := _columns_to_read(state):
+            findings.doubtful.add(f"a {name} after a query whose schema_translate_map differs from the connection's")
+        else:
+            columns = tuple(it.key for it in state.mapper.column_attrs if _is_cached(state, it.key))
             groups[state.mapper, columns].append(state)
 
     for (mapper, columns), group in groups.items():
-        key = [getattr(mapper.class_, mapper.get_property_by_column(it).key) for it in mapper.primary_key]
-        query = select(*key, *(getattr(mapper.class_, it) for it in columns)).select_from(mapper)
         for start in range(0, len(group), _BATCH_SIZE):
-            batch: dict[Any, InstanceState[Any]] = {it.identity: it for it in group[start : start + _BATCH_SIZE]}
-            wanted = key[0].in_([it[0] for it in batch]) if len(key) == 1 else tuple_(*key).in_(list(batch))
-            rows = {tuple(row[: len(key)]): row[len(key) :] for row in session.execute(query.where(wanted))}
-            for identity, state in batch.items():
-                stored = dict(zip(columns, rows.get(identity, ())))
-                yield from _refresh(session, state, [it for it in columns if _is_cached(state, it)], stored)
-                for reference in _loaded_references(state):
-                    if not _is_current(state, reference, stored):
-                        yield f"the loaded relationship {state.class_.__name__}.{reference.key}"
+            batch: _Batch = {it.identity: it for it in group[start : start + _BATCH_SIZE]}
+            # Before the columns, whose refresh can load a relationship again.
+            for relationship in mapper.relationships:
+                _check_relationship(session, mapper, relationship, batch, findings)
+            if columns:
+                key = _primary_key(mapper, mapper.class_)
+                query = select(*key, *(getattr(mapper.class_, it) for it in columns)).select_from(mapper)
+                rows = {tuple(row[: len(key)]): row[len(key) :] for row in session.execute(query.where(_is_in(key, batch)))}
+                for identity, state in batch.items():
+                    _refresh(session, state, columns, dict(zip(columns, rows.get(identity, ()))), findings)
+    return findings
+
+
+def _primary_key(mapper: Mapper[Any], entity: object) -> list[Any]:
+    return [getattr(entity, mapper.get_property_by_column(it).key) for it in mapper.primary_key]
+
+
+def _is_in(key: list[Any], identities: Iterable[Any]) -> ColumnElement[bool]:
+    condition: ColumnElement[bool]
+    condition = key[0].in_([it[0] for it in identities]) if len(key) == 1 else tuple_(*key).in_(list(identities))
+    return condition
 
 
 def _is_cached(state: InstanceState[Any], key: str) -> bool:
@@ -120,68 +149,89 @@ def _is_cached(state: InstanceState[Any], key: str) -> bool:
     return not has_loader and isinstance(attribute.columns[0], Column)
 
 
-def _loaded_references(state: InstanceState[Any]) -> list[RelationshipProperty[Any]]:
-    return [it for it in state.mapper.relationships if it.direction is MANYTOONE and it.key in state.dict]
-
-
-def _columns_to_read(state: InstanceState[Any]) -> tuple[str, ...]:
-    foreign_keys = {column for it in _loaded_references(state) for column in it.local_columns}
-    attributes = state.mapper.column_attrs
-    return tuple(it.key for it in attributes if _is_cached(state, it.key) or not foreign_keys.isdisjoint(it.columns))
-
-
-def _is_current(state: InstanceState[Any], reference: RelationshipProperty[Any], stored: Mapping[str, Any]) -> bool:
-    """Compares the row with the referenced object, because the cached foreign key can be missing, or newer than that."""
-    row, pairs = _by_column(state.mapper, stored), reference.local_remote_pairs or ()
-    if (referenced := state.dict[reference.key]) is None:
-        return any(local in row and row[local] is None for local, _ in pairs)
-    target: InstanceState[Any] = inspect(referenced)
-    # The identity is known even if the object has expired.
-    key = (target.mapper.get_property_by_column(it).key for it in target.mapper.primary_key)
-    known = _by_column(target.mapper, {**target.dict, **dict(zip(key, target.identity or ()))})
-    return all(local in row and remote in known and row[local] == known[remote] for local, remote in pairs)
-
-
-def _by_column(mapper: Mapper[Any], values: Mapping[str, Any]) -> dict[object, Any]:
-    return {column: values[it.key] for it in mapper.column_attrs if it.key in values for column in it.columns}
+def _check_relationship(
+    session: Session, mapper: Mapper[Any], relationship: RelationshipProperty[Any], batch: _Batch, findings: Findings
+) -> None:
+    """Compares the primary keys of the loaded members with those in the database."""
+    name = f"the loaded relationship {mapper.class_.__name__}.{relationship.key}"
+    loaded: dict[Any, set[Any]] = {}
+    for identity, state in batch.items():
+        if relationship.key in state.dict and relationship.lazy not in _NEVER_LOADED:
+            history = state.attrs[relationship.key].history
+            # An assigned reference is not a copy of anything, but the one that it has replaced was.
+            members = history.non_deleted() if relationship.uselist else history.non_added()
+            if members or relationship.uselist or not history.added:
+                loaded[identity] = {inspect(it).identity for it in members if it is not None}
+    if not loaded:
+        return
+    if session.get_bind(mapper) is not session.get_bind(relationship.mapper):
+        findings.doubtful.add(f"{name} in another database")
+        return
+    # The alias is for a relationship between objects of one table.
+    parent = aliased(mapper, flat=True)
+    key = _primary_key(mapper, parent)
+    query = select(*key, *_primary_key(relationship.mapper, relationship.entity.entity)).select_from(parent)
+    stored: dict[Any, set[Any]] = defaultdict(set)
+    # The outer join distinguishes an empty relationship from a missing parent, which `_refresh` reports.
+    for row in session.execute(query.outerjoin(getattr(parent, relationship.key)).where(_is_in(key, loaded))):
+        member = tuple(row[len(key) :])
+        stored[tuple(row[: len(key)])].update([member] if any(it is not None for it in member) else [])
+    if any(members != stored.get(identity, members) for identity, members in loaded.items()):
+        findings.stale.add(name)
 
 
 def _refresh(
-    session: Session, state: InstanceState[Any], columns: Iterable[str], stored: Mapping[str, Any]
-) -> Iterator[str]:
-    """Refreshes only the columns that differ, unless that could drop a change or conceal a conflict."""
+    session: Session, state: InstanceState[Any], columns: Iterable[str], stored: Mapping[str, Any], findings: Findings
+) -> None:
+    """Refreshes only the columns that differ, unless that could drop a change or conceal a conflict.
+
+    `stored` is empty if the row was deleted, or if the application's loader criteria hide it.
+    """
     name, attributes = state.class_.__name__, state.mapper.column_attrs
-    old = {
-        it: state.dict.get(it)
-        for it in columns
-        if it not in stored or attributes[it].columns[0].type.compare_values(state.dict.get(it), stored[it]) is not True
-    }
-    if any(column is state.mapper.version_id_col for it in old for column in attributes[it].columns):
-        # The caller can have used the old values, and relies on the flush to fail.
-        yield f"an outdated version of {name}"
-        return
-    for it, value in list(old.items()):
-        # A refresh would reset a `query_expression`, which no public API distinguishes from a `column_property`.
-        is_computed = not isinstance(attributes[it].columns[0], Column)
-        if is_computed or not isinstance(value, _IMMUTABLE):
-            del old[it]
-            yield f"the {'computed attribute' if is_computed else 'mutable value'} {name}.{it}"
-    if not old:
+    outdated: list[str] = []
+    for it in columns:
+        value, column = state.dict.get(it), attributes[it].columns[0]
+        if state.modified and (history := state.attrs[it].history).added:
+            if history.deleted:
+                # An assignment. The value that it has replaced was the copy of the row.
+                value = history.deleted[0]
+            elif isinstance(value, _IMMUTABLE) or hasattr(value, "__clause_element__"):
+                continue
+        if it in stored and _is_equal(column.type, value, stored[it]):
+            continue
+        if any(each is state.mapper.version_id_col for each in attributes[it].columns):
+            # A refresh would let the flush overwrite the other holder's write with values from the old version.
+            findings.stale.add(f"the version {name}.{it}")
+        elif not isinstance(column, Column):
+            # A refresh would reset a `query_expression`, which no public API distinguishes from a `column_property`.
+            findings.doubtful.add(f"the computed attribute {name}.{it}")
+        elif not isinstance(value, _IMMUTABLE):
+            (findings.stale if stored else findings.doubtful).add(f"the mutable value {name}.{it}")
+        elif not state.modified:
+            outdated.append(it)
+        elif stored:
+            findings.stale.add(f"{name}.{it} of a modified object")
+    if not outdated or findings.stale:
         return
     try:
-        session.refresh(state.object, list(old))
+        session.refresh(state.object, outdated)
     except InvalidRequestError:
-        # The failed refresh has expired these attributes.
-        for column, value in old.items():
-            set_committed_value(state.object, column, value)
-        yield f"a deleted {name}"
+        findings.stale.add(f"a deleted {name}")
         return
-    for it in old:
+    for it in outdated:
         _log_once(state.mapper, it)
-    changed = {column for it in old for column in attributes[it].columns}
-    for relationship in state.mapper.relationships:
-        if relationship.key in state.dict and not changed.isdisjoint(relationship.local_columns):
-            yield f"the loaded relationship {name}.{relationship.key}"
+
+
+def _is_equal(column_type: TypeEngine[Any], cached: object, stored: object) -> bool:
+    """Also compares the stored forms: JSON has no tuples or integer keys, and a pickled object may not define equality."""
+    if column_type.compare_values(cached, stored) is True:
+        return True
+    if not isinstance(cached, _IMMUTABLE):
+        with contextlib.suppress(Exception):
+            if isinstance(column_type, JSON):
+                return bool(json.loads(json.dumps(cached)) == stored)
+            return pickle.dumps(pickle.loads(pickle.dumps(cached))) == pickle.dumps(stored)
+    return False
 
 
 @lru_cache(maxsize=1024)

@@ -18,16 +18,18 @@ from sqlalchemy import Connection, text
 from sqlalchemy.orm import Session, scoped_session
 
 from .._errors import TicketWarning
-from ._check import TABLE, Check, Claims, unsupported
+from ._check import TABLE, Check, Claims, first_lock, unsupported
 from ._dbapi import in_sqlite_transaction
-from ._errors import FencingError
-from ._reload import Reloader
+from ._errors import FencingError, UnusableFence
+from ._reload import Findings, Reloader
 
 if TYPE_CHECKING:
     # This import requires greenlet, which synchronous applications may not have.
     from sqlalchemy.ext.asyncio import AsyncConnection, AsyncSession, async_scoped_session
 
 __all__ = ["guard", "guard_async"]
+
+_REMEDY = "start a new session inside the lock, and call the guard before you read or change objects"
 
 
 def guard(session: Session | scoped_session[Any] | Connection, ticket: Claims, *, table: str = TABLE) -> None:
@@ -37,10 +39,13 @@ def guard(session: Session | scoped_session[Any] | Connection, ticket: Claims, *
     Raises the same errors, and rolls back the session on a `FencingError`.
 
     The first guard with a token reloads the cached columns of the session's unmodified objects, so compute new values
-    after it. It flushes and expires nothing. Data that it cannot reload safely causes a `TicketWarning`: for example
-    a modified object, an outdated version counter, a JSON value that differs from its row, or a loaded collection.
+    after it. It flushes and expires nothing. It only compares the data that it cannot reload safely, and raises
+    `UnusableFence` if that differs from the database: a loaded collection or reference, a mutable value such as JSON,
+    a version counter, a column of a modified object, or a deleted row. It cannot distinguish another holder's write from
+    your own edit in place, or from a collection that was loaded with a filter, so those raise too. Start a new session
+    inside the lock instead. A modified object, and data that it cannot compare, cause a `TicketWarning`.
     An object that you add or merge after the guard is not reloaded, so query it again instead.
-    To reload nothing, pass `session.connection()`. If you use `schema_translate_map`, import this module before the
+    To reload and compare nothing, pass `session.connection()`. If you use `schema_translate_map`, import this module before the
     first query, so that it detects the sessions that mix schemas.
     """
     _warn(_guard(session() if isinstance(session, scoped_session) else session, ticket, table))
@@ -63,18 +68,22 @@ def _guard(session: Session | Connection, ticket: Claims, table: str) -> set[str
                 check.record(result.all() if statement.returns_row else ())
             except Exception as error:
                 check.fail(error)
+        findings = Reloader.of(session).reload(session, claims) if isinstance(session, Session) else Findings()
+        if findings.stale:
+            key, token = first_lock(ticket)
+            cause = f"this session has data that differs from the database: {', '.join(sorted(findings.stale))}"
+            raise UnusableFence(f"lock {key!r}: {cause}; {_REMEDY}", key=key, token=token)
     except FencingError:
         session.rollback()
         raise
-    return Reloader.of(session).reload(session, claims) if isinstance(session, Session) else set()
+    return findings.doubtful
 
 
 def _warn(stale: set[str]) -> None:
     if stale:
         # Without keys or IDs, so that each call site warns once.
         cause = f"the guard cannot reload {', '.join(sorted(stale))}, which can lack the previous holder's writes"
-        remedy = "start a new session inside the lock, and call the guard before you read or change objects"
-        warnings.warn(f"{cause}: {remedy}", TicketWarning, stacklevel=3)
+        warnings.warn(f"{cause}: {_REMEDY}", TicketWarning, stacklevel=3)
 
 
 def _in_transaction(connection: Connection) -> bool:
