@@ -4,12 +4,17 @@ import itertools
 import socket
 from collections.abc import Callable
 from typing import Any
+from unittest import mock
 
 import fastapi
 import fastapi.testclient
 import pytest
 import ticketing
+from alembic.autogenerate import compare_metadata
+from alembic.config import Config
+from alembic.runtime.environment import EnvironmentContext
 from fences import DOMAIN, OTHER, Database, FakeTicket, port
+from sqlalchemy import MetaData, create_engine
 from support import block, blocks, is_free
 from ticketing import fencing
 
@@ -35,6 +40,17 @@ def test_documented_statements_share_the_fence_with_the_helpers(database: Databa
         fencing.guard(connection, FakeTicket(6))
     fencing.guard(connection, FakeTicket(9))
     assert (present(8), present(10)) == (9, 10)
+
+
+def test_alembic_keeps_the_fence_table(database: Database) -> None:
+    engine, models = create_engine(database.sqlalchemy), MetaData()
+    with engine.connect() as connection:
+        context = EnvironmentContext(Config(), mock.Mock())
+        names = {"context": context, "connection": connection, "target_metadata": models}
+        exec(block("docs/reference/fence-table.md", "python", "context.configure"), names)
+        changes: list[Any] = compare_metadata(context.get_context(), models)
+    engine.dispose()
+    assert [(kind, table.name) for kind, table in changes] == [("remove_table", "seats")]
 
 
 def test_single_row_fence(bare: Database) -> None:
