@@ -80,3 +80,9 @@ def test_the_error_on_an_unsupported_platform_names_it(tmp_path: Path) -> None:
     shutil.copytree(Path(ticketing.__file__).parent, tmp_path / "ticketing", ignore=shutil.ignore_patterns("_ticketing.*"))
     failed = subprocess.run([sys.executable, "-c", "import ticketing"], capture_output=True, text=True, cwd=tmp_path)
     assert f"cannot load the Ticketing native library on {platform.platform()} " in failed.stderr
+
+
+def test_the_error_in_a_subinterpreter_names_it() -> None:
+    script = "from concurrent import interpreters; interpreters.create().exec('import ticketing')"
+    failed = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True)
+    assert "in a subinterpreter" in failed.stderr and "reinstall" not in failed.stderr
