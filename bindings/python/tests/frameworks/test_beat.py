@@ -315,3 +315,45 @@ def test_database_scheduler_sends_a_one_off_task_once(server: Server, tmp_path: 
         kill(leader)
         standby.find("(?s)(Sending due task export.*?){2}")
         assert (leader.output() + standby.output()).count("Sending due task charge") == 1
+
+
+def test_standby_without_a_connection_takes_over_and_sends_one_off_tasks_on_time(server: Server, tmp_path: Path) -> None:
+    with Project(tmp_path, server.address) as project, ticketing.connect(server.address) as broker:
+        project.write("mysite/settings.py", "INSTALLED_APPS += ['django_celery_beat']")
+        project.use_postgresql()
+        project.write("periodic.py", """
+            import django
+            django.setup()
+            from celery.signals import beat_init
+            from django_celery_beat.schedulers import DatabaseScheduler
+
+            class Scheduler(Scheduler, DatabaseScheduler):
+                pass
+
+            beat_init.connect(lambda **_: print("initialized"), weak=False)
+        """)
+        add_task = """
+            import django
+            django.setup()
+            from datetime import timedelta
+            from django.utils.timezone import now
+            from django_celery_beat.models import IntervalSchedule, PeriodicTask
+            daily, _ = IntervalSchedule.objects.get_or_create(every=1, period="days")
+            start_time = now() + timedelta(seconds={secs})
+            PeriodicTask.objects.create(name="{name}", task="remind", interval=daily, one_off=True, start_time=start_time)
+        """
+        project.run(add_task.format(name="overdue", secs=-600))
+        with broker.hold("shop:beat"):
+            standby = project.start(*BEAT)
+            standby.find("initialized")
+            project.run("""
+                import django
+                django.setup()
+                others = "pid <> pg_backend_pid() AND backend_type = 'client backend'"
+                django.db.connection.cursor().execute(f"SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE {others}")
+            """)
+        standby.find("Sending due task export")
+        project.run(add_task.format(name="later", secs=3600))
+        project.run(add_task.format(name="soon", secs=3))
+        standby.find("(?s)Sending due task soon.*Sending due task export")
+        assert sorted(standby.find(r"Sending due task (\w+) \(remind")) == ["overdue", "soon"]

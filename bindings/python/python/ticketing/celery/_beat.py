@@ -9,6 +9,7 @@ compute the same firing times, and the leader claims each firing with a lock tha
 # pyright: basic
 
 import contextlib
+import itertools
 import os
 import socket
 import time
@@ -59,7 +60,7 @@ class StandbyScheduler(Scheduler):
 
     A leader steps down if it cannot reach Celery's message broker, or if a tick takes 20 s.
 
-    Interval entries fire at multiples of their interval since the Unix epoch. Invalid attributes
+    Interval entries, unless they are one-off, fire at multiples of their interval since the Unix epoch. Invalid attributes
     raise `TicketInvalidInput` or `TypeError` when beat starts.
     """
 
@@ -110,7 +111,8 @@ class StandbyScheduler(Scheduler):
 
     def populate_heap(self, *args: Any, **kwargs: Any) -> None:
         """Orders the entries by their next firing, without those that are too old to have a claim."""
-        for entry in self.schedule.values():
+        # A one-off entry stays due until its run is recorded, however late that is.
+        for entry in itertools.filterfalse(_is_one_off, self.schedule.values()):
             has_claims = _interval(entry) or isinstance(entry.schedule, schedules.crontab)
             oldest = self._elected_at - CATCH_UP if has_claims else self._elected_at
             # Until such an entry has run, `last_run_at` is the start of beat, which can be just after a firing.
@@ -210,7 +212,8 @@ class StandbyScheduler(Scheduler):
         """Reads the runs of earlier leaders, which django-celery-beat saves without a change notification."""
         if read := getattr(self, "all_as_schedule", None):
             self.sync()
-            entries, schedule = read(), self.schedule
+            # In this order, because django-celery-beat replaces a closed connection only in its `schedule` property.
+            schedule, entries = self.schedule, read()
             schedule.clear()
             schedule.update(entries)
 
@@ -235,6 +238,10 @@ class StandbyScheduler(Scheduler):
 
     def _firing(self, entry: Any) -> datetime | None:
         """The time that identifies the firing of a due entry, if all processes agree on it."""
+        if _is_one_off(entry):
+            # Unlike the clocked time, this differs if an operator enables the task again.
+            changed_at: datetime = entry.model.date_changed
+            return changed_at
         if interval := _interval(entry):
             return _floor(self.app.now(), interval)
         if isinstance(entry.schedule, schedules.crontab):
@@ -243,8 +250,7 @@ class StandbyScheduler(Scheduler):
             if start + delta > now:
                 start, delta, _ = entry.schedule.remaining_delta(entry.last_run_at)
             return _floor(start + delta, timedelta(minutes=1))
-        # Unlike the clocked time, this differs if an operator enables the task again.
-        return entry.model.date_changed if _is_one_off(entry) else None
+        return None
 
 
 def _is_one_off(entry: Any) -> bool:
@@ -253,8 +259,8 @@ def _is_one_off(entry: Any) -> bool:
 
 
 def _interval(entry: Any) -> timedelta | None:
-    # A subclass may define other firing times.
-    return entry.schedule.run_every if type(entry.schedule) is schedules.schedule else None
+    # A subclass may define other firing times, and a one-off entry fires at its start time.
+    return entry.schedule.run_every if type(entry.schedule) is schedules.schedule and not _is_one_off(entry) else None
 
 
 def _floor(moment: datetime, interval: timedelta) -> datetime:
