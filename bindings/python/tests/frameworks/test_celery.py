@@ -1,6 +1,7 @@
 """Task locks."""
 
 import contextlib
+import functools
 import ipaddress
 import os
 import re
@@ -16,12 +17,13 @@ import pytest
 import ticketing
 from celery import Celery, Task
 from celery.app.trace import build_tracer
+from celery.exceptions import SoftTimeLimitExceeded
 from django.utils.functional import lazystr
 from project import Project
 from support import TIMEOUT, Proxy, Server, eventually, is_free
 from ticketing import TicketBroker
-from ticketing.celery import locked
-from ticketing.celery._task import CONTENDED_HEADER
+from ticketing.celery import _delivery, locked
+from ticketing.celery._delivery import CONTENDED_HEADER
 
 Mode = Literal["wait", "retry", "skip"] | None
 
@@ -83,12 +85,106 @@ def test_unresponsive_server_does_not_use_up_the_time_limit(server: Server, brok
     assert (state, hold.call_args.kwargs["deadline"]) == ("RETRY", (wait or 0) + 3)
 
 
-def test_a_task_that_calls_itself_is_not_sent_again(broker: TicketBroker) -> None:
+def hiding_errors(function: Any) -> Any:
+    """A decorator of the application, between two locks."""
+
+    @functools.wraps(function)
+    def call(*args: Any) -> Any:
+        with contextlib.suppress(Exception):
+            return function(*args)
+
+    return call
+
+
+@pytest.mark.parametrize("outer", [{}, {"on_contention": "wait"}, {"on_contention": "skip", "hold_at_least": 3600}])
+@pytest.mark.parametrize("held", ["middle", "inner"])
+def test_task_with_several_locks_is_sent_again_without_them(broker: TicketBroker, outer: dict[str, Any], held: str) -> None:
+    def job() -> list[int]:
+        return [broker.status_sync(key).holders for key in ("outer", "middle", "inner")]
+
+    with Celery(broker="memory://") as app:
+        decorate: Any = locked(broker, "outer", **outer)
+        task = app.task(shared=False)(decorate(hiding_errors(locked(broker, "middle")(locked(broker, "inner")(job)))))
+        deliver = build_tracer(task.name, task, app=app)
+        app.control.purge()
+        with broker.hold(held):
+            state = deliver("id", (), {}, {"id": "id"}).info
+            assert (state and state.state, app.control.purge(), sum(job())) == ("RETRY", 1, 1)
+        assert deliver("id", (), {}, {"id": "id", **state.retval.sig.options["headers"]}).retval == [1, 1, 1]
+
+
+@pytest.mark.parametrize("first", ["outer", "inner"])
+def test_redelivery_with_several_locks_outlasts_the_crashed_attempt(broker: TicketBroker, first: str) -> None:
+    def job() -> None:
+        pass
+
+    with Celery(broker="memory://") as app:
+        task = app.task(shared=False, acks_late=True)(locked(broker, "outer")(locked(broker, "inner", on_contention="skip")(job)))
+        request: dict[str, Any] = {"delivery_info": {"redelivered": True, "exchange": "", "routing_key": "celery"}}
+        for key in first, "inner", "inner":
+            with broker.hold(key):
+                state = build_tracer(task.name, task, app=app)("id", (), {}, {"id": "id", **request}).info
+            assert state and state.state == "RETRY"
+            request = state.retval.sig.options["headers"]
+
+
+def test_retry_ends_the_minimum_of_each_lock(broker: TicketBroker) -> None:
+    def job(task: Any) -> str:
+        if not task.request.retries:
+            raise task.retry(countdown=0)
+        return "ran"
+
+    with Celery(broker="memory://") as app:
+        outer, inner = (locked(broker, key, on_contention="wait", wait=0, hold_at_least=3600) for key in "ab")
+        task = app.task(bind=True, shared=False)(outer(inner(job)))
+        deliver = build_tracer(task.name, task, app=app)
+        headers = deliver("id", (), {}, {"id": "id"}).info.retval.sig.options["headers"]
+        assert deliver("id", (), {}, {"id": "id", "retries": 1, **headers}).retval == "ran"
+
+
+@pytest.mark.parametrize("recovery", ["queue", "lock", "lock after the soft time limit"])
+def test_task_that_cannot_be_sent_stays_in_the_worker(broker: TicketBroker, recovery: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    def job() -> str:
+        return "ran"
+
+    def send(*_: object, **__: object) -> None:
+        if send_mock.call_count == 2 and "lock" in recovery:
+            held.release_sync()
+            raise SoftTimeLimitExceeded() if "limit" in recovery else OSError()
+        if send_mock.call_count < 4:
+            raise OSError
+
+    held = broker.acquire_sync("inner")
+    monkeypatch.setattr(_delivery, "PAUSE_SECS", 0)
+    with Celery(broker="memory://") as app, mock.patch.object(Task, "apply_async", side_effect=send) as send_mock:
+        task = app.task(shared=False)(locked(broker, "outer")(locked(broker, "inner")(job)))
+        result = build_tracer(task.name, task, app=app)("id", (), {}, {"id": "id"})
+    assert (result.info.state if result.info else result.retval, send_mock.call_count) == (("ran", 2) if recovery == "lock" else ("RETRY", 4))
+    if recovery == "queue":
+        held.release_sync()
+
+
+@pytest.mark.parametrize("accepted", ["pickle", "application/x-python-serialize"])
+def test_task_is_sent_again_with_a_serializer_that_fits_its_arguments(broker: TicketBroker, accepted: str) -> None:
+    def job(ids: set[int]) -> None:
+        pass
+
+    with broker.hold("key"), Celery(broker="memory://") as app:
+        app.conf.accept_content = ["json", accepted]
+        task = app.task(shared=False)(locked(broker, "key")(job))
+        app.control.purge()
+        state = build_tracer(task.name, task, app=app)("id", [{1}], {}, {"id": "id", "args": [{1}]}).info
+        assert (state.state, app.control.purge()) == ("RETRY", 1)
+
+
+@pytest.mark.parametrize("locks", [1, 2])
+def test_a_task_that_calls_itself_is_not_sent_again(broker: TicketBroker, locks: int) -> None:
     def settle(account: str) -> None:
         task("parent")
 
     with broker.hold("parent"), Celery(broker="memory://") as app:
-        task = app.task(shared=False)(locked(broker, "{account}", wait=0)(settle))
+        function = locked(broker, "{account}", wait=0)(settle)
+        task = app.task(shared=False)(locked(broker, "tenant", limit=2)(function) if locks == 2 else function)
         outcome = build_tracer(task.name, task, app=app)("id", ("child",), {}, {"id": "id"}).info.retval
     assert isinstance(outcome, ticketing.TicketTimeout)
 

@@ -9,9 +9,8 @@ held while it ran would not be safe, because that lock could expire first.
 # Celery has no type annotations.
 # pyright: basic
 
-import contextlib
 import time
-from collections.abc import Callable, Generator
+from collections.abc import Callable
 from dataclasses import dataclass
 from datetime import datetime
 from typing import Any
@@ -41,31 +40,38 @@ class Handover:
     broker: TicketBroker
     request: Any
     key: str
+    #: The number of `locked` decorators below this one. Each has its own header.
+    depth: int
     hold_secs: float
     #: The time until a retry that has arrived before the mark checks again.
     recheck_secs: float
     #: Whether contention sends the retry again, so that one check for each delivery is enough.
     requeues: bool
+    _ticket: Ticket | None = None
 
-    @contextlib.contextmanager
-    def hold(self, lock: Callable[[str], Lock]) -> Generator[Ticket]:
-        """Holds `lock(key)` for one attempt."""
-        stack = contextlib.ExitStack()
+    @property
+    def _header(self) -> str:
+        return f"{ATTEMPT_HEADER}_{self.depth}" if self.depth else ATTEMPT_HEADER
+
+    def run[R](self, lock: Callable[[], Lock], body: Callable[[Ticket], R]) -> R:
+        """Runs one attempt under `lock()`."""
         self._release_previous()
         try:
-            ticket = stack.enter_context(lock(self.key))
+            return self._hold(lock(), body)
         except TicketTimeout:
             # The previous attempt may have ended during the wait.
-            if self.requeues or not self._release_previous():
+            if self._ticket is not None or self.requeues or not self._release_previous():
                 raise
-            ticket = stack.enter_context(lock(self.key))
+        return self._hold(lock(), body)
+
+    def _hold[R](self, lock: Lock, body: Callable[[Ticket], R]) -> R:
         try:
-            with stack:
-                self._set_header(f"running:{ticket.token}")
-                yield ticket
+            with lock as self._ticket:
+                self._set_header(f"running:{self._ticket.token}")
+                return body(self._ticket)
         except Exception as error:
             # The exit has not released a lock that is lost, or still used by another thread.
-            if ticket._is_released():
+            if (ticket := self._ticket) is not None and ticket._is_released():
                 self._set_header(f"ended:{ticket.token}")
                 if isinstance(error, Retry):
                     self._set_mark(ticket.token, _delay_secs(error))
@@ -73,11 +79,11 @@ class Handover:
 
     def _set_header(self, value: str) -> None:
         """`Task.retry` copies the request's headers."""
-        self.request.headers = {**(self.request.headers or {}), ATTEMPT_HEADER: value}
+        self.request.headers = {**(self.request.headers or {}), self._header: value}
 
     def _release_previous(self) -> bool:
         """Returns whether it released a lock."""
-        state, _, token = str((self.request.headers or {}).get(ATTEMPT_HEADER)).partition(":")
+        state, _, token = str((self.request.headers or {}).get(self._header)).partition(":")
         try:
             if token.isdecimal() and (state == "ended" or self._has_mark(int(token))):
                 self.broker.release_sync(self.key, int(token))

@@ -9,13 +9,13 @@ import inspect
 import itertools
 import random
 from collections.abc import Callable
-from typing import Any, Literal, NoReturn, overload
+from typing import Any, Literal, overload
 
-from celery import Task, current_task, schedules, signals
-from celery.exceptions import Retry
+from celery import current_task, schedules, signals
 
 from .._adapter import KEEP_SECS, LEASE_SECS, KeyTemplate, check_broker, has_other_threads
 from .._broker import TicketBroker
+from .._calls import run_sync
 from .._errors import (
     TicketAuthError,
     TicketClosed,
@@ -34,10 +34,9 @@ from .._log import logger
 from .._ticket import Ticket
 from .._ticketing import check_min_hold, to_secs
 from .._types import Seconds
+from ._delivery import Delivery, Postponed
 from ._retry import Handover
 
-#: How long a redelivered "skip" task has found its lock held. A message that is sent again loses the `redelivered` flag.
-CONTENDED_HEADER = "ticketing_contended_secs"
 #: The default wait of `TicketBroker.hold`, which outlasts the lease of a crashed holder.
 HOLD_WAIT_SECS = 60
 #: How long a "retry" task waits for a response after its `wait`. An unresponsive server would otherwise hold it for up
@@ -109,6 +108,13 @@ def locked[**P, R](
     If an outage or a leader change fails the acquire, `skip` raises, and the other modes send the task again.
     If the worker's client is misconfigured or closed, every mode logs an error and sends the task again.
 
+    A task that cannot be sent, as during an outage of Celery's broker, stays in the worker, which tries the lock and the
+    send again every second. After its soft time limit, it tries only the send. Its hard time limit still ends it.
+    A send that fails after the broker has stored the message can make the task run twice.
+
+    Several `locked` decorators acquire from the top down. If a lower one sends the task again, the locks above it are
+    released first, without their minimum holds. `self.request.ticket` is the ticket of the lowest one.
+
     `hold_at_least` requires `on_contention`: `skip` drops a task that arrives within the minimum, and `retry` runs it
     afterwards. A failed attempt also keeps the lock for the rest of the minimum. Its own retry
     releases that lock once the attempt has ended, except in the cases below.
@@ -157,69 +163,94 @@ def locked[**P, R](
         return 0 if on_contention == "skip" or requeues_on_timeout(task) else HOLD_WAIT_SECS
 
     def requeues_on_timeout(task: Any) -> bool:
-        return on_contention != "wait" and _has_queue(task)
+        return on_contention != "wait" and Delivery.of(task) is not None
 
-    def acquire(stack: contextlib.ExitStack[bool | None], task: Any, key: str) -> Ticket:
+    def hold(task: Any, key: str, depth: int, body: Callable[[Ticket], R]) -> R:
         secs = wait_secs(task)
         deadline = secs + RESPONSE_SECS if on_contention != "skip" and requeues_on_timeout(task) else None
         if not (hold_at_least and task) or task.request.called_directly:
-            return stack.enter_context(lock(key, secs, deadline))
+            with lock(key, secs, deadline) as ticket:
+                return body(ticket)
         recheck_secs = secs + MAX_JITTER * countdown_secs
-        handover = Handover(broker, task.request, key, hold_secs, recheck_secs, requeues_on_timeout(task))
-        return stack.enter_context(handover.hold(lambda key: lock(key, secs, deadline)))
+        handover = Handover(broker, task.request, key, depth, hold_secs, recheck_secs, requeues_on_timeout(task))
+        return handover.run(lambda: lock(key, secs, deadline), body)
+
+    def skip_or_raise(task: Any, name: str, error: TicketError) -> None:
+        """Handles a failed acquire. Returns if the task is skipped."""
+        is_contention = isinstance(error, TicketTimeout)
+        mode, delivery = on_contention or "retry", Delivery.of(task)
+        if delivery and delivery.contended_secs is not None:
+            # Bounded, because Redis also redelivers any attempt that outlasts its visibility timeout.
+            if mode == "skip" and (delivery.contended_secs < expiry_secs or not is_contention):
+                mode = "retry"
+            delivery.contended_secs = delivery.contended_secs + wait_secs(task) if is_contention else 0
+        elif mode == "skip" and task and task.request.retries:
+            mode = "retry"
+        if mode == "skip" and is_contention:
+            logger.info("task skipped: lock is held task=%s key=%r", name, error.key)
+            return
+        if is_worker_error := isinstance(error, WORKER_ERRORS):
+            logger.error("task not started: %s task=%s kind=%s", error, name, error.kind)
+        # A "skip" task that ran later could repeat the work of the holder.
+        requeues = mode == "retry" or (mode == "wait" and not is_contention)
+        # `TicketNotHeld` means that the grant was lost before the task could start.
+        is_transient = error.transient or isinstance(error, (TicketIndeterminate, TicketNotHeld))
+        if delivery and (is_worker_error or requeues and is_transient):
+            raise Postponed(error, _random_delay_secs(countdown_secs))
+        raise error
 
     def decorate(function: Callable[P, R]) -> Callable[P, R | None]:
         signature = _task_signature(function)
         template = KeyTemplate(f"the key of {function.__qualname__}", key, signature.parameters)
         lock(key_for(key), wait)._validate()
+        inner = inspect.unwrap(function, stop=lambda it: hasattr(it, "_ticketing_depth"))
+        # The number of `locked` decorators below this one.
+        depth: int = getattr(inner, "_ticketing_depth", -1) + 1
 
-        @functools.wraps(function)
-        def run(*args: P.args, **kwargs: P.kwargs) -> R | None:
-            call = signature.bind(*args, **kwargs)
-            call.apply_defaults()
-            task = _running_task(function)
-            with contextlib.ExitStack() as stack:
-                try:
-                    ticket = acquire(stack, task, template.render(call.arguments))
-                except TicketError as error:
-                    is_contention = isinstance(error, TicketTimeout)
-                    mode, headers = on_contention or "retry", {}
-                    delay_secs = _random_delay_secs(countdown_secs)
-                    if mode == "skip" and task:
-                        if (secs := _contended_secs(task)) is None:
-                            mode = "retry" if task.request.retries else mode
-                        elif secs < expiry_secs or not is_contention:
-                            # Bounded, because Redis also redelivers any attempt that outlasts its visibility timeout.
-                            secs = secs + wait_secs(task) + delay_secs if is_contention else 0
-                            mode, headers = "retry", {CONTENDED_HEADER: secs}
-                    if mode == "skip" and is_contention:
-                        logger.info("task skipped: lock is held task=%s key=%r", function.__qualname__, error.key)
-                        return None
-                    if isinstance(error, WORKER_ERRORS):
-                        logger.error("task not started: %s task=%s kind=%s", error, function.__qualname__, error.kind)
-                        _requeue(task, error, delay_secs, headers)
-                    # A "skip" task that ran later could repeat the work of the holder.
-                    requeues = mode == "retry" or (mode == "wait" and not is_contention)
-                    # `TicketNotHeld` means that the grant was lost before the task could start.
-                    if requeues and (error.transient or isinstance(error, (TicketIndeterminate, TicketNotHeld))):
-                        _requeue(task, error, delay_secs, headers)
-                    raise
+        def attempt(task: Any, call: inspect.BoundArguments, start: Callable[[], R]) -> R | None:
+            has_acquired = False
+
+            def body(ticket: Ticket) -> R:
+                nonlocal has_acquired
+                has_acquired = True
                 if task:
                     task.request.ticket = ticket
-                    # `Task.retry` copies the headers, and its message has not been redelivered.
-                    (task.request.headers or {}).pop(CONTENDED_HEADER, None)
+                if not depth and (delivery := Delivery.of(task)):
+                    delivery.has_started = True
                 try:
-                    return function(*args, **kwargs)
+                    return start()
+                except Postponed:
+                    # The work never started, so no minimum hold applies. The next delivery must not find this lock held.
+                    ticket._handle.abandon()
+                    with contextlib.suppress(TicketError):
+                        run_sync(ticket._handle.outcome)
+                    raise
                 except SystemExit:
                     # Celery terminates a pool process this way, and its threads work until it has exited.
                     if task and not task.request.called_directly and has_other_threads():
                         ticket._handle.let_expire()
                     raise
 
+            try:
+                return hold(task, template.render(call.arguments), depth, body)
+            except TicketError as error:
+                if has_acquired:
+                    raise
+                skip_or_raise(task, function.__qualname__, error)
+                return None
+
+        @functools.wraps(function)
+        def run(*args: P.args, **kwargs: P.kwargs) -> R | None:
+            call = signature.bind(*args, **kwargs)
+            call.apply_defaults()
+            task = _running_task(function)
+            try_once = functools.partial(attempt, task, call, lambda: function(*args, **kwargs))
+            return delivery.run(try_once) if (delivery := Delivery.of(task)) else try_once()
+
         # Celery checks the arguments of `delay` against the signature, without following `__wrapped__`.
         vars(run)["__signature__"] = signature
-        if hold_at_least is not None:
-            vars(run)["_ticketing_hold_secs"] = hold_secs
+        vars(run)["_ticketing_depth"] = depth
+        vars(run)["_ticketing_hold_secs"] = max(hold_secs, getattr(inner, "_ticketing_hold_secs", 0))
         return run
 
     return decorate
@@ -241,39 +272,9 @@ def _running_task(function: Callable[..., object]) -> Any:
     return task if task and inspect.unwrap(task.run) is inspect.unwrap(function) else None
 
 
-def _contended_secs(task: Any) -> float | None:
-    """Returns `None` unless this request is a redelivery of an attempt that may have started."""
-    # Without `acks_late`, only messages that never started are redelivered.
-    if task.acks_late and (task.request.delivery_info or {}).get("redelivered"):
-        return 0
-    secs: float | None = (task.request.headers or {}).get(CONTENDED_HEADER)
-    return secs
-
-
 def _random_delay_secs(countdown_secs: float) -> float:
     # RabbitMQ's native delayed delivery rejects a countdown below 1 s, so the random factor must not cause one.
     return max(round(countdown_secs * random.uniform(MIN_JITTER, MAX_JITTER), 3), min(countdown_secs, 1))
-
-
-def _has_queue(task: Any) -> bool:
-    """Whether this call came from a message, which can be sent again."""
-    if not task or task.request.called_directly or task.request.is_eager:
-        return False
-    # A task that calls itself inherits the request of the outer call, which has started.
-    return not isinstance(task.request.get("ticket"), Ticket)
-
-
-def _requeue(task: Any, error: TicketError, countdown_secs: float, headers: dict[str, float]) -> NoReturn:
-    """`Task.retry` would spend the task's `max_retries` on contention, and then drop the work."""
-    if not _has_queue(task):
-        raise error
-    signature = task.signature_from_request(countdown=countdown_secs, retries=task.request.retries)
-    signature.options["headers"] = (signature.options.get("headers") or {}) | headers
-    # The sender may have masked the arguments.
-    signature.options.update({name: task.request.get(name) for name in ("argsrepr", "kwargsrepr")})
-    # A base class that deduplicates, such as celery-once's `QueueOnce`, would discard this message as a duplicate of itself.
-    Task.apply_async(task, signature.args, signature.kwargs, **signature.options)
-    raise Retry(exc=error, when=countdown_secs, sig=signature)
 
 
 def _shortest_interval_secs(schedule: Any) -> float | None:
