@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use pyo3::prelude::*;
 use ticketing::LossReason;
-use ticketing::bridge::{self, Ending, ErrorCode};
+use ticketing::bridge::{self, ErrorCode};
 
 use crate::args::Seconds;
 use crate::error::exception;
@@ -97,14 +97,6 @@ impl Handle {
 
     fn enter(&self) -> PyResult<()> {
         self.0.enter().map_err(exception)
-    }
-
-    fn end(&self) -> Request {
-        self.0.end(Ending::Returned).into()
-    }
-
-    fn fail(&self) -> Request {
-        self.0.end(Ending::Failed).into()
     }
 
     fn is_nested(&self) -> bool {

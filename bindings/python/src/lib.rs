@@ -1,8 +1,7 @@
 //! The native layer of the Ticketing client for Python: it converts between Python values and
 //! `ticketing::bridge`. Event loops, `with` and decorators are implemented in `python/ticketing`.
 //!
-//! This crate runs no Python code, except for signal handlers on the main thread. The interpreter terminates
-//! daemon threads at exit, and PyO3 can only intercept that where a call reacquires the GIL.
+//! This crate runs no Python code, except for signal handlers on the main thread and the methods that `scope` guards.
 
 #![allow(unsafe_code, reason = "PyO3's macros expand to it; only `fork_gate` has its own")]
 
@@ -19,6 +18,7 @@ mod local_server;
 mod log;
 mod queue;
 mod request;
+mod scope;
 mod telemetry;
 
 use pyo3::prelude::*;
@@ -47,6 +47,7 @@ mod module {
         log::LogQueue,
         queue::Queue,
         request::Request,
+        scope::{GuardedMethod, Scope},
         telemetry::Subscription,
     };
 }

@@ -16,7 +16,7 @@ import threading
 import time
 import urllib.parse
 import urllib.request
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import Any
 
@@ -70,6 +70,11 @@ def is_free(broker: ticketing.TicketBroker, key: str) -> bool:
     except ticketing.TicketTimeout:
         return False
     return True
+
+
+async def in_loop[R](method: Callable[[], Awaitable[R]]) -> R:
+    """The wrapper that blocking code needs in order to pass a call that takes or releases a lock to an event loop."""
+    return await method()
 
 
 def on_threads(count: int, work: Callable[[int], object]) -> list[concurrent.futures.Future[object]]:

@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 import ticketing
-from support import TIMEOUT, Server, eventually, is_free, join, on_threads
+from support import TIMEOUT, Server, eventually, in_loop, is_free, join, on_threads
 
 NewLoop = Callable[[], asyncio.AbstractEventLoop]
 
@@ -170,7 +170,7 @@ def test_ticket_moves_between_loops_and_threads(
     first, second = new_loop(), new_loop()
     ticket = first.run_until_complete(broker.acquire(key))
     first.close()
-    second.run_until_complete(ticket.release())
+    second.run_until_complete(in_loop(ticket.release))
     ticket = second.run_until_complete(broker.acquire(key))
     second.close()
     join(on_threads(1, lambda _: ticket.release_sync()))

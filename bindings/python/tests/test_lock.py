@@ -205,7 +205,7 @@ UNAWAITED: dict[str, Callable[[ticketing.TicketBroker], Any]] = {
 
 
 @pytest.mark.parametrize("name", UNAWAITED)
-def test_truth_test_of_an_unawaited_acquire_raises(broker: ticketing.TicketBroker, name: str) -> None:
+async def test_truth_test_of_an_unawaited_acquire_raises(broker: ticketing.TicketBroker, name: str) -> None:
     acquire = UNAWAITED[name](broker)
     for _ in range(2):
         with pytest.raises(TypeError, match=f"`{name.rpartition('.')[2]}_sync`"):
@@ -214,8 +214,11 @@ def test_truth_test_of_an_unawaited_acquire_raises(broker: ticketing.TicketBroke
 
 @pytest.mark.parametrize("name", ["acquire", "try_acquire", "acquire_all", "hold.acquire"])
 def test_logging_a_task_does_not_affect_its_acquire(broker: ticketing.TicketBroker, name: str) -> None:
+    async def create() -> Any:
+        return UNAWAITED[name](broker)
+
     with contextlib.closing(asyncio.new_event_loop()) as loop:
-        task = loop.create_task(UNAWAITED[name](broker))
+        task = loop.create_task(asyncio.run(create()))
         assert "acquire" in repr(task)
         loop.run_until_complete(task).release_sync()
         assert "acquire" in repr(task)
@@ -231,6 +234,23 @@ async def test_unretrieved_error_of_a_collected_task_is_reported(broker: ticketi
     del cycle
     gc.collect()
     assert len(reports) == 1 and "TicketInvalidInput" in reports[0]
+
+
+@pytest.mark.parametrize("keys", ["k", ["k", "j"]])
+def test_taking_or_releasing_a_lock_without_a_loop_raises(broker: ticketing.TicketBroker, keys: Any) -> None:
+    ticket, elector = broker.hold(keys).acquire_sync(), broker.elector("election", "a", lambda _: None)
+    calls: list[tuple[Any, ...]] = [
+        (broker.hold(keys).acquire,), (broker.adopt, {}), (ticketing.TicketIndeterminate("unknown").verify,),
+        (ticket.release,), (broker.release, "k", 1), (elector.stop,),
+    ]  # fmt: skip
+    for method, *args in calls:
+        assert inspect.iscoroutinefunction(method)
+        with pytest.raises(RuntimeError, match=f"`{method.__name__}_sync`.*async def"):
+            method(*args)
+    ticket.release_sync()
+    asyncio.run(broker.acquire("k")).release_sync()
+    asyncio.run(broker.acquire_all(["k"])).release_sync()
+    asyncio.run(broker.close())
 
 
 def test_truth_test_of_a_block_raises(broker: ticketing.TicketBroker) -> None:

@@ -8,21 +8,20 @@ import time
 import weakref
 from collections.abc import Callable
 from typing import Any, assert_type
-from unittest import mock
 
 import pytest
 import ticketing
-from support import TIMEOUT, Server, block, eventually, is_free, join, on_threads, python, stdout_of
+from support import TIMEOUT, Server, block, eventually, in_loop, is_free, join, on_threads, python, stdout_of
 from test_asyncio import eventually_async
 from ticketing import Ticket, TicketBroker, TicketNotHeld, Tickets
 
 
 def test_hold_outlives_its_loop(broker: TicketBroker, key: str, new_loop: Callable[[], asyncio.AbstractEventLoop]) -> None:
     hold, loop = broker.hold([key, "other"]), new_loop()
-    tickets = assert_type(loop.run_until_complete(hold.acquire()), Tickets)
+    tickets = assert_type(loop.run_until_complete(in_loop(hold.acquire)), Tickets)
     loop.close()
     assert not tickets.should_stop() and not is_free(broker, key)
-    join(on_threads(1, lambda _: asyncio.run(tickets.release())))
+    join(on_threads(1, lambda _: asyncio.run(in_loop(tickets.release))))
 
     later = hold.acquire_sync()
     with pytest.raises(TicketNotHeld, match="already released"):
@@ -119,16 +118,6 @@ async def test_late_grant_is_renewed_first(broker: TicketBroker, key: str) -> No
     time.sleep(2)
     async with await task as ticket:
         assert ticket.remaining() > 1
-
-
-@pytest.mark.parametrize("point", ["record_block", "HoldBase._unscoped_ticket"])
-def test_failure_after_the_grant_releases(broker: TicketBroker, key: str, point: str) -> None:
-    def interrupt(*_: object) -> None:
-        raise KeyboardInterrupt
-
-    with mock.patch(f"ticketing._lock.{point}", interrupt), pytest.raises(KeyboardInterrupt):
-        broker.hold(key, lease=250).acquire_sync()
-    eventually(lambda: is_free(broker, key))
 
 
 def test_late_grant_of_a_greenlet_is_renewed_first(server: Server) -> None:

@@ -10,10 +10,14 @@ from typing import Any
 from ._errors import TicketClientCapacity
 
 
+class UnknownAnyio(RuntimeError):
+    """The installed version of AnyIO starts its worker threads in another way."""
+
+
 def wrap_anyio_threads(wrap: Callable[[Any], Callable[..., Any]]) -> None:
     """Wraps the function behind `anyio.to_thread.run_sync`, which callers may have imported by name.
 
-    Does nothing if AnyIO is not installed. Raises `RuntimeError` if that function has moved, because a block could
+    Does nothing if AnyIO is not installed. Raises `UnknownAnyio` if that function has moved, because a block could
     then release its lock while its thread is running. Raises `ImportError` if AnyIO itself cannot load its backend,
     and therefore runs no threads. See `test_lock_outlasts_an_anyio_worker`.
     """
@@ -31,7 +35,7 @@ def wrap_anyio_threads(wrap: Callable[[Any], Callable[..., Any]]) -> None:
         original = backend.backend_class.run_sync_in_worker_thread
     except AttributeError as error:
         remedy = "upgrade ticketing, or install AnyIO 4.17"
-        raise RuntimeError(f"cannot track the worker threads of this AnyIO version: {remedy}") from error
+        raise UnknownAnyio(f"cannot track the worker threads of this AnyIO version: {remedy}") from error
     backend.backend_class.run_sync_in_worker_thread = staticmethod(wrap(original))
 
 

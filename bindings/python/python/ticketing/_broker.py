@@ -24,7 +24,7 @@ from ._ticket import Ticket, Tickets
 from ._ticketing import Client, to_secs
 from ._try_lock import SkippableLock, SkippableLocks, TryLock
 from ._types import ConnectionStatus, KeyStatus, Leader, Options, Seconds, TlsOptions
-from ._unawaited import acquiring
+from ._unawaited import acquiring, needs_loop
 from ._workers import try_track_anyio_workers
 
 DEFAULT_WAIT = 30
@@ -440,6 +440,7 @@ class TicketBroker:
 
         Raises `TicketNotHeld` if the grant was already adopted, has expired or is forged, `TicketInvalidInput` if it is
         malformed, `TicketUnsupported` if the server has no adoption, and the other errors of `Ticket.renew`.
+        Without a running event loop, the call itself raises `RuntimeError`.
 
         >>> async def ship(broker: "TicketBroker", grant: dict[str, object]) -> None:
         ...     async with await broker.adopt(grant) as ticket:
@@ -473,6 +474,7 @@ class TicketBroker:
         """Blocking variant of `renew`."""
         run_sync(self._client.renew, to_key(key), token, lease)
 
+    @needs_loop
     async def release(self, key: str | StringLike, token: int) -> None:
         """Releases the lock granted with exactly this token, whichever client acquired it.
 
@@ -480,7 +482,7 @@ class TicketBroker:
 
         Raises the same errors as `Ticket.release`. Also raises `TicketInvalidInput`,
         `TicketClientCapacity`, `TicketClosed` and the configuration errors, in which
-        case nothing was sent.
+        case nothing was sent. Without a running event loop, the call itself raises `RuntimeError`.
         """
         await run(self._client.release, to_key(key), token)
 

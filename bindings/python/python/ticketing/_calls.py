@@ -67,9 +67,10 @@ def wait(call: Call, future: concurrent.futures.Future[None] | None, timeout_sec
             while not call.is_complete():
                 threading.Event().wait(POLL_SECS)
         return result
-    finally:
+    except BaseException:
         # For a gevent or eventlet timeout, or a killed greenlet. It has no effect on a claimed call.
         call.cancel()
+        raise
 
 
 def run_sync(create: Callable[..., Request], *args: Any) -> Any:

@@ -18,8 +18,10 @@ from ._log import logger
 from ._loop import loop_mailbox, running_loop
 from ._misuse import is_generator_function, result_checker
 from ._process import current_process
-from ._ticketing import Client, fork_generation, to_secs
+from ._scope import guarded_exit
+from ._ticketing import Client, Scope, fork_generation, to_secs
 from ._types import Options, Seconds
+from ._unawaited import needs_loop
 from ._workers import track_anyio_workers
 
 #: The term whose function is running in this context.
@@ -108,12 +110,14 @@ class Elector:
         finally:
             outcome.set_result(has_started)
 
+    @needs_loop
     async def stop(self, timeout: Seconds | None = None) -> None:
         """Signals the function, waits for it while the lease is renewed, and resigns. A standby stops immediately.
 
         Raises `TicketTimeout` if the function is still running after `timeout`. The stop then
         continues in the background, as it does if this call is cancelled. It does not wait inside the function,
         or in its tasks and gevent greenlets. A second call, or one before `start`, logs a warning.
+        Without a running event loop, the call itself raises `RuntimeError`.
         """
         timeout_secs = None if timeout is None else to_secs("timeout", timeout)
         self._request_stop()
@@ -126,20 +130,32 @@ class Elector:
         self._join_sync(timeout_secs)
 
     async def __aenter__(self) -> Elector:
-        self.start()
-        return self
+        return self.__enter__()
 
-    async def __aexit__(self, *_: object) -> None:
+    @guarded_exit(None)
+    async def __aexit__(self, scope: Scope, error: BaseException | None) -> None:
         self._stop_once()
         await self._join(None)
 
     def __enter__(self) -> Elector:
-        self.start()
+        try:
+            self.start()
+        except TicketError:
+            raise
+        except BaseException:
+            # A signal handler has raised, and no exit will follow.
+            if self._activity.running():
+                self._stop_once()
+            raise
         return self
 
-    def __exit__(self, *_: object) -> None:
+    @guarded_exit(None)
+    def __exit__(self, scope: Scope, error: BaseException | None) -> None:
         self._stop_once()
         self._join_sync(None)
+
+    def _abort(self, *_: object) -> None:
+        self._stop_once()
 
     def __repr__(self) -> str:
         return f"<Elector name={self._name!r}>"
@@ -152,7 +168,13 @@ class Elector:
         while not self._candidate.is_stopped():
             try:
                 if handle := await run(self._candidate.next_term):
-                    await self._run_term(Leadership(handle))
+                    try:
+                        await self._run_term(Leadership(handle))
+                    except BaseException:
+                        # A signal handler can raise before the term's block has started.
+                        if self._term is None or self._term._handle is not handle:
+                            handle.abandon()
+                        raise
             except TicketError as error:
                 self._log_loss(error)
 
@@ -160,12 +182,12 @@ class Elector:
         try:
             track_anyio_workers()
         except (RuntimeError, TicketClientCapacity):
-            # `async with` would raise it too, without resigning.
+            # `async with` would raise it too, which would end the elector.
             self._log_failure()
             await leadership.release()
             return
-        self._start_term(leadership)
         async with leadership:
+            self._start_term(leadership)
             # A task of its own, so that cancelling the function does not cancel the elector.
             task = self._function_task = asyncio.create_task(self._call(leadership))
             Canceller(task, leadership, loop_mailbox(task.get_loop()), is_entry_task=False)

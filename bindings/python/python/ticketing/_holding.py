@@ -9,10 +9,11 @@ import weakref
 from collections.abc import Callable
 from typing import Any, ClassVar, NoReturn, Self
 
+from ._anyio_threads import UnknownAnyio
 from ._call_site import call_site, is_discarded
 from ._calls import on_completion, run, run_sync
 from ._django_transaction import warn_if_uncommitted
-from ._errors import TicketError, TicketInvalidInput
+from ._errors import TicketClientCapacity, TicketError, TicketInvalidInput
 from ._grant import Grant
 from ._inherited import enter_block, leave_block
 from ._keys import describe_keys
@@ -21,8 +22,10 @@ from ._loop import call_without_self_cancellation, loop_mailbox, require_loop, r
 from ._loss import Kept, LossCallback, StopSource, call_before_release
 from ._misuse import warn_discarded
 from ._process import current_process
-from ._ticketing import Client, Handle, Request
+from ._scope import guarded_entry, guarded_exit
+from ._ticketing import Client, Handle, Request, Scope
 from ._types import Seconds
+from ._unawaited import needs_loop
 from ._workers import WorkerOwner, after_all
 
 #: How long executor jobs can delay a release without a warning. A short delay is normal after a cancellation.
@@ -184,6 +187,7 @@ class TicketBase(WorkerOwner, StopSource):
             self._kept = weakref.ref(kept)
         return kept
 
+    @needs_loop
     async def release(self) -> None:
         """Releases the lock, and raises if it was no longer held.
 
@@ -198,6 +202,8 @@ class TicketBase(WorkerOwner, StopSource):
         The ticket of a `hold` raises `TicketNotHeld` with a `loss_reason` after any loss. Any thread, task or event loop
         may release it. `TicketReleaseUnconfirmed` does not undo the work, so never repeat work because of it. To only log
         it, end the hold by leaving a `with ticket:` block.
+
+        Without a running event loop, the call itself raises `RuntimeError`. Use `release_sync` there.
         """
         await run(self._handle.release)
 
@@ -218,8 +224,13 @@ class TicketBase(WorkerOwner, StopSource):
         """
         return not (self._handle.is_owned() or self._handle.loss_reason(is_loss_only=True, includes_exit=False))
 
-    def __enter__(self) -> Self:
-        self._handle.enter()
+    @guarded_entry
+    def __enter__(self, scope: Scope) -> Self:
+        self._start_block(scope)
+        return self
+
+    def _start_block(self, scope: Scope) -> None:
+        scope.enter()
         self._is_in_task = False
         if not self._block_depth:
             self._block_thread = threading.get_ident()
@@ -229,22 +240,43 @@ class TicketBase(WorkerOwner, StopSource):
         else:
             self._other_threads.append(threading.get_ident())
         enter_block(self)
-        return self
 
-    def __exit__(self, kind: object, error: BaseException | None, trace: object) -> None:
-        self._exit_sync(error, self._leave_block())
+    @guarded_exit("self")
+    def __exit__(self, scope: Scope, error: BaseException | None) -> None:
+        self._exit_sync(scope, error, self._leave_block())
 
-    async def __aenter__(self) -> Self:
-        # Tracks the loop's jobs, and keeps a descriptor shortage from failing the exit.
-        loop_mailbox(require_loop())
-        self._own_workers()
-        self.__enter__()
+    @guarded_entry
+    async def __aenter__(self, scope: Scope) -> Self:
+        # After these errors, the program can still use the ticket in another way.
+        if running_loop() is None:
+            scope.dismiss()
+        try:
+            # Tracks the loop's jobs, and keeps a descriptor shortage from failing the exit.
+            loop_mailbox(require_loop())
+            self._own_workers()
+        except (TicketClientCapacity, UnknownAnyio):
+            scope.dismiss()
+            raise
+        self._start_block(scope)
         if self._block_thread is not None:
             self._watch_entry_task()
         return self
 
-    async def __aexit__(self, kind: object, error: BaseException | None, trace: object) -> None:
-        await self._exit(error, self._leave_block() or self._has_outer_exited)
+    @guarded_exit("self")
+    async def __aexit__(self, scope: Scope, error: BaseException | None) -> None:
+        await self._exit(scope, error, self._leave_block() or self._has_outer_exited)
+
+    def _abort(self, _: object, scope: Scope) -> None:
+        self._fail_in_background(scope, not self._handle.is_nested())
+
+    def _fail_in_background(self, scope: Scope, is_outermost: bool) -> None:
+        """Ends a block whose entry or exit was interrupted, as if its body had raised."""
+        self._own_abandoned_workers()
+        if is_outermost:
+            leave_block(self)
+            self._signal_end()
+        if end := self._end_block(scope, True, is_outermost):
+            end().submit()
 
     def _leave_block(self) -> bool:
         """Returns whether the block was the outermost one. Cancelling another must not stop the holder."""
@@ -262,31 +294,34 @@ class TicketBase(WorkerOwner, StopSource):
         is_last = not (is_nested or self._has_outer_exited)
         return self._block_thread is not None and (is_last or bool(self._running_workers(only_abandoned=True)))
 
-    def _end_block(self, error: BaseException | None, is_outermost: bool) -> Callable[[], Request] | None:
+    def _end_block(self, scope: Scope, has_failed: bool, is_outermost: bool) -> Callable[[], Request] | None:
         """Returns the request that the caller has to run, if any."""
         if is_outermost:
             self._has_outer_exited = True
             if self._entry_task is not None and (task := self._entry_task[0]()):
                 task.remove_done_callback(self._entry_task[1])
-            if (error is not None or self._workers) and self._stop_workers(error):
-                return self._handle.outcome if error is None else None
-        if error is None:
-            return self._handle.end
+            if (has_failed or self._workers) and self._stop_workers(scope, has_failed):
+                return None if has_failed else self._handle.outcome
+        if not has_failed:
+            return scope.end
+        if self._handle.is_owned():
+            return scope.fail
         # The exception takes precedence over the outcome of a lock that has already ended.
-        return self._handle.fail if self._handle.is_owned() else None
+        scope.dismiss()
+        return None
 
-    def _exit_sync(self, error: BaseException | None, is_outermost: bool) -> None:
+    def _exit_sync(self, scope: Scope, error: BaseException | None, is_outermost: bool) -> None:
         leave_block(self)
         self._own_abandoned_workers()
         try:
             if error is not None and is_outermost:
                 self._signal_end()
         finally:
-            if end := self._end_block(error, is_outermost):
+            if end := self._end_block(scope, error is not None, is_outermost):
                 try:
                     if isinstance(error, GeneratorExit) and self._entry_thread != threading.get_ident() and running_loop():
                         # The loop has dropped a thread's generator. Waiting for the server would stall all its tasks.
-                        self._exit_in_background()
+                        scope.end().submit()
                     else:
                         run_sync(end)
                 except TicketError:
@@ -296,7 +331,7 @@ class TicketBase(WorkerOwner, StopSource):
                 if error is None and "django.db" in sys.modules:
                     warn_if_uncommitted(self._handle, stacklevel=4)
 
-    async def _exit(self, error: BaseException | None, is_outermost: bool) -> None:
+    async def _exit(self, scope: Scope, error: BaseException | None, is_outermost: bool) -> None:
         try:
             if error is not None and is_outermost:
                 self._handle.request_stop()
@@ -304,7 +339,7 @@ class TicketBase(WorkerOwner, StopSource):
                     # `on_lost=task.cancel` must not replace the block's exception.
                     await call_without_self_cancellation(self._signal_end)
         finally:
-            if end := self._end_block(error, is_outermost):
+            if end := self._end_block(scope, error is not None, is_outermost):
                 try:
                     if running_loop() is None:
                         # The task of a closed loop is being destroyed.
@@ -316,21 +351,22 @@ class TicketBase(WorkerOwner, StopSource):
                     if error is None:
                         raise
 
-    def _stop_workers(self, error: BaseException | None) -> bool:
+    def _stop_workers(self, scope: Scope, has_failed: bool) -> bool:
         """Signals the threads of an interrupted block. Returns whether its last worker will release the lock.
 
         The block does not wait for them: that would defeat timeouts, and deadlock a program that stops its
         workers after the block.
         """
         # A job that a successful block leaves running, without having cancelled it, is background work.
-        list_running = functools.partial(self._running_workers, only_abandoned=error is None)
+        list_running = functools.partial(self._running_workers, only_abandoned=not has_failed)
         workers = list_running()
         if workers:
             self._handle.request_stop()
         if not workers or self.loss_only.is_lost():
             return False
         logger.info("%s stays held for %d running executor jobs", describe_keys(self._keys()), len(workers))
-        after_all(list_running, self._exit_in_background)
+        after_all(list_running, lambda: scope.end().submit())
+        scope.dismiss()
         if loop := running_loop():
             loop.call_later(DELAY_WARNING_SECS, self._warn_if_delayed)
         return True
@@ -339,9 +375,6 @@ class TicketBase(WorkerOwner, StopSource):
         if self.remaining() and (workers := self._running_workers()):
             message = "%s is still held %d s after its block ended: waiting for %d executor jobs"
             logger.warning(message, describe_keys(self._keys()), DELAY_WARNING_SECS, len(workers))
-
-    def _exit_in_background(self) -> None:
-        self._handle.end().submit()
 
     def __repr__(self) -> str:
         handle = self._handle

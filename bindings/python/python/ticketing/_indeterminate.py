@@ -35,7 +35,7 @@ class TicketIndeterminate(TicketError):
         Raises `TicketIndeterminate` if the outcome is still unknown, in which case the
         call can be retried. Also raises `TicketInsufficientLease`, `TicketUnsupported`,
         `TicketClientCapacity`, `TicketClosed`, and `TicketInvalidInput` if the ticket
-        was already returned.
+        was already returned. Without a running event loop, the call itself raises `RuntimeError`.
         """
         handle = await run(self._request, timeout)
         return Ticket(handle) if handle else None

@@ -18,10 +18,11 @@ from ._inherited import enter_block
 from ._keys import describe_keys, read_keys, to_key
 from ._loop import loop_mailbox, require_loop
 from ._misuse import HOLD_USAGE, is_generator_function, result_checker, warn_discarded, warn_in_loop, warn_of_template
+from ._scope import guarded_exit
 from ._stop import StopEvent
 from ._telemetry import subscribers
 from ._ticket import Ticket, Tickets
-from ._ticketing import Client, Handle, Request, check_acquire, to_secs
+from ._ticketing import Client, Request, Scope, check_acquire, to_secs
 from ._types import Options
 from ._unawaited import acquiring
 
@@ -48,7 +49,7 @@ class LockBase[H: TicketBase]:
         self._options: Options = options
         self._ticket: H | None = None
         self._canceller: Canceller | None = None
-        #: Empty while this object is in use. `pop` is atomic, and cheaper than a mutex.
+        #: Empty while this object is in use. `del` is atomic, cheaper than a mutex, and runs no signal handler.
         self._permit = [None]
         #: The call that created this object, until it is used.
         self._origin = call_site()
@@ -81,7 +82,7 @@ class LockBase[H: TicketBase]:
         """The acquire counts as use, because two concurrent blocks would release each other's ticket."""
         self._origin = None
         try:
-            self._permit.pop()
+            del self._permit[0]
         except IndexError:
             remedy = f"call {self._usage().format(self._keys)} for each block"
             raise RuntimeError(f"{self!r} is already in use; {remedy}") from None
@@ -119,25 +120,29 @@ class LockBase[H: TicketBase]:
         self._ticket = ticket
         return ticket
 
-    async def __aexit__(self, kind: object, error: BaseException | None, trace: object) -> None:
+    async def _exit(self, scope: Scope, error: BaseException | None) -> None:
         ticket, canceller = self._ticket, self._canceller
         if ticket is None:
             return
+        is_cancelled = canceller is not None and canceller.finish() and isinstance(error, asyncio.CancelledError)
         self._ticket = self._canceller = None
         self._permit.append(None)
-        is_cancelled = canceller is not None and canceller.finish() and isinstance(error, asyncio.CancelledError)
         if error is not None:
             outcome = ticket._handle.cancel(describe_keys(ticket._keys())) if is_cancelled else None
             try:
-                await ticket._exit(error, True)
+                await ticket._exit(scope, error, True)
                 if outcome is not None:
                     raise outcome from error
             finally:
                 # Its traceback refers to this frame.
                 del outcome
-        elif end := ticket._end_block(None, True):
+        elif end := ticket._end_block(scope, False, True):
             # Like `_exit`, whose coroutine would slow down every block.
             await run(end)
+
+    @guarded_exit("self._ticket")
+    async def __aexit__(self, scope: Scope, error: BaseException | None) -> None:
+        await self._exit(scope, error)
 
     def _acquire_sync(self) -> H:
         handle = (run_sync if self._stop is None else self._stop._run_sync)(self._request)
@@ -167,11 +172,26 @@ class LockBase[H: TicketBase]:
         self._ticket = ticket
         return ticket
 
-    def __exit__(self, kind: object, error: BaseException | None, trace: object) -> None:
+    @guarded_exit("self._ticket")
+    def __exit__(self, scope: Scope, error: BaseException | None) -> None:
+        if (ticket := self._take_ticket()) is not None:
+            ticket._exit_sync(scope, error, True)
+
+    def _take_ticket(self) -> H | None:
+        """Makes this object available for another block."""
         if (ticket := self._ticket) is not None:
-            self._ticket = None
+            self._ticket = self._canceller = None
             self._permit.append(None)
-            ticket._exit_sync(error, True)
+        return ticket
+
+    def _abort(self, ticket: H | None, scope: Scope) -> None:
+        if ticket is None:
+            return
+        if self._ticket is ticket:
+            if self._canceller is not None:
+                self._canceller.finish()
+            self._take_ticket()
+        ticket._fail_in_background(scope, True)
 
     @overload
     def __call__[**P, R](
@@ -210,15 +230,10 @@ class LockBase[H: TicketBase]:
 
             def locked(*args: Any, **kwargs: Any) -> Any:
                 warn_in_loop(name, "make it `async`")
-                ticket = self._acquire_sync()
-                try:
+                with _CallBlock(self) as ticket:
                     result = function(ticket, *args, **kwargs)
                     check_result(result)
-                except BaseException as error:
-                    ticket._exit_sync(error, is_outermost=True)
-                    raise
-                ticket._exit_sync(None, is_outermost=True)
-                return result
+                    return result
 
             wrapper = locked
         functools.update_wrapper(wrapper, function)
@@ -228,6 +243,26 @@ class LockBase[H: TicketBase]:
 
     def __repr__(self) -> str:
         return f"<{type(self).__name__} key={self._keys!r}>"
+
+
+class _CallBlock[H: TicketBase]:
+    """The block around one call of a decorated `def`. Concurrent calls share the `Lock`."""
+
+    __slots__ = ("_lock", "_ticket")
+
+    def __init__(self, lock: LockBase[H]) -> None:
+        self._lock = lock
+
+    def __enter__(self) -> H:
+        self._ticket = self._lock._acquire_sync()
+        return self._ticket
+
+    @guarded_exit("self._ticket")
+    def __exit__(self, scope: Scope, error: BaseException | None) -> None:
+        self._ticket._exit_sync(scope, error, True)
+
+    def _abort(self, ticket: H, scope: Scope) -> None:
+        ticket._fail_in_background(scope, True)
 
 
 class HoldBase[H: TicketBase](LockBase[H]):
@@ -261,7 +296,8 @@ class HoldBase[H: TicketBase](LockBase[H]):
         as with `asyncio.gather`, `shield` or `to_thread`, and you must then release its result. To avoid that, await
         this call directly, with `deadline` for a time limit and a list for several keys.
 
-        A truth test of the result, which would pass without the lock if the `await` is missing, raises `TypeError`.
+        Without an `await`, the work would run unlocked. The call therefore raises `RuntimeError` if no event loop is
+        running, and a truth test of its result raises `TypeError`.
 
         >>> async def start_import(broker: "TicketBroker") -> "Ticket":
         ...     return await broker.hold("import", keep=3600).acquire()
@@ -270,7 +306,12 @@ class HoldBase[H: TicketBase](LockBase[H]):
         ...         print("commit with the token", ticket.token)
         """
         self._origin = None
-        return self._unscoped_ticket(await (run if self._stop is None else self._stop._run)(self._request))
+        handle = await (run if self._stop is None else self._stop._run)(self._request)
+        try:
+            return self._register_unscoped(self._result_type(handle, self._client))
+        except BaseException:
+            handle.abandon()
+            raise
 
     def acquire_sync(self) -> H:
         """Blocking variant of `acquire`.
@@ -279,17 +320,17 @@ class HoldBase[H: TicketBase](LockBase[H]):
         """
         self._origin = None
         warn_in_loop("`acquire_sync`", "await `acquire`")
-        return self._unscoped_ticket((run_sync if self._stop is None else self._stop._run_sync)(self._request))
-
-    def _unscoped_ticket(self, handle: Handle) -> H:
+        handle = (run_sync if self._stop is None else self._stop._run_sync)(self._request)
         try:
-            ticket = self._result_type(handle, self._client)
-            if self._stop is not None:
-                self._stop._add_block(ticket)
-            record_block(handle)
+            return self._register_unscoped(self._result_type(handle, self._client))
         except BaseException:
             handle.abandon()
             raise
+
+    def _register_unscoped(self, ticket: H) -> H:
+        if self._stop is not None:
+            self._stop._add_block(ticket)
+        record_block(ticket._handle)
         return ticket
 
     def _validate(self) -> None:

@@ -2,10 +2,9 @@
 
 import asyncio
 import concurrent.futures
-import contextlib
 import threading
 import weakref
-from collections.abc import Callable, Generator
+from collections.abc import Callable
 from typing import Any
 
 from ._calls import run, submit_sync, wait
@@ -49,28 +48,38 @@ class StopEvent(threading.Event):
         return interruptibly(super().wait, self.is_set, timeout)
 
     async def _run(self, create: Callable[[], Request]) -> Any:
-        if not self.is_set():
-            with contextlib.suppress(concurrent.futures.CancelledError), contextlib.ExitStack() as stack:
-                return await run(create, on_submit=lambda call: stack.enter_context(self._cancelling(call)))
+        calls: list[Call] = []
+
+        def on_submit(call: Call) -> None:
+            calls.append(call)
+            self._add_call(call)
+
+        try:
+            if not self.is_set():
+                return await run(create, on_submit=on_submit)
+        except concurrent.futures.CancelledError:
+            pass
+        finally:
+            self._calls.difference_update(calls)
         raise asyncio.CancelledError
 
     def _run_sync(self, create: Callable[[], Request]) -> Any:
         if self.is_set():
             raise concurrent.futures.CancelledError
         call, future = submit_sync(create)
-        with self._cancelling(call):
-            return wait(call, future)
-
-    @contextlib.contextmanager
-    def _cancelling(self, call: Call) -> Generator[None]:
         try:
-            self._calls.add(call)
-            if self.is_set():
-                call.cancel()
-            yield
+            self._add_call(call)
+            return wait(call, future)
+        except BaseException:
+            # For an interrupted caller. It has no effect on a claimed call.
+            call.cancel()
+            raise
         finally:
             self._calls.discard(call)
-            # For an interrupted caller. It has no effect on a claimed call.
+
+    def _add_call(self, call: Call) -> None:
+        self._calls.add(call)
+        if self.is_set():
             call.cancel()
 
     def _add_block(self, ticket: TicketBase) -> None:

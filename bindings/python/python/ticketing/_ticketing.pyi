@@ -7,7 +7,7 @@ from datetime import timedelta
 from os import PathLike
 from typing import Any, Final, SupportsFloat, SupportsIndex, final
 
-__all__ = ["MAX_KEY_LIST", "VERSION", "Call", "Candidate", "Client", "Fence", "Handle", "LocalServer", "LogQueue", "Queue", "Request", "Subscription", "Unresolved", "WatchState", "check_acquire", "check_min_hold", "fork_generation", "format_grant", "install_fork_gate", "key_for", "kinds", "parse_grant", "register_error", "set_python_forking", "to_secs"]
+__all__ = ["MAX_KEY_LIST", "VERSION", "Call", "Candidate", "Client", "Fence", "GuardedMethod", "Handle", "LocalServer", "LogQueue", "Queue", "Request", "Scope", "Subscription", "Unresolved", "WatchState", "check_acquire", "check_min_hold", "fork_generation", "format_grant", "install_fork_gate", "key_for", "kinds", "parse_grant", "register_error", "set_python_forking", "to_secs"]
 
 MAX_KEY_LIST: Final[int]
 VERSION: Final[str]
@@ -147,6 +147,15 @@ class Fence:
         """
 
 @final
+class GuardedMethod:
+    """
+    A method that calls `function(owner, scope)` for `__enter__`, or `function(owner, scope, error)` for `__exit__`.
+    """
+    def __call__(self, /, owner: Any, _kind: Any | None = None, error: Any | None = None, _trace: Any | None = None) -> Any: ...
+    def __get__(self, owner: Any | None, _class: Any | None = None, /) -> Any: ...
+    def __new__(cls, /, function: Any, is_entry: bool, is_async: bool, path: SupportsGetItem[int, str] | None) -> GuardedMethod: ...
+
+@final
 class Handle:
     """
     One held lock, or a set. A method that describes one lock describes the first.
@@ -157,9 +166,7 @@ class Handle:
     def detach(self, /) -> list[tuple[tuple[str, int, int, str | None, float], tuple[int, int, int] | None]]: ...
     def discard(self, /) -> None: ...
     def domain(self, /) -> str | None: ...
-    def end(self, /) -> Request: ...
     def enter(self, /) -> None: ...
-    def fail(self, /) -> Request: ...
     def generation(self, /) -> int: ...
     def grants(self, /) -> list[str]:
         """
@@ -266,6 +273,28 @@ class Request:
     def submit(self, /, queue: Queue | None = None, tag: SupportsIndex = 0) -> Call:
         """
         Starts the request. Its completion is reported to `queue` under `tag`.
+        """
+
+@final
+class Scope:
+    """
+    One scope of a ticket. It closes at most once, so an interrupted exit can be repeated without closing another.
+    """
+    def dismiss(self, /) -> None:
+        """
+        Keeps a later exception from closing the scope.
+        """
+    def end(self, /) -> Request:
+        """
+        Closes the scope of a block that has returned.
+        """
+    def enter(self, /) -> None:
+        """
+        Opens the scope.
+        """
+    def fail(self, /) -> Request:
+        """
+        Closes the scope of a block that has raised.
         """
 
 @final

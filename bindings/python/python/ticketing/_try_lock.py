@@ -1,11 +1,9 @@
 """Blocks and functions that are skipped if their lock is held."""
 
-import contextlib
 import enum
 import functools
 import inspect
-import threading
-from collections.abc import Callable, Coroutine, Generator
+from collections.abc import Callable, Coroutine
 from typing import Any, Concatenate, Final, overload
 
 from ._call_site import call_site, is_discarded
@@ -13,7 +11,9 @@ from ._errors import TicketNotHeld, TicketTimeout
 from ._keys import describe_keys
 from ._lock import HoldBase, Lock, Locks
 from ._misuse import warn_discarded
+from ._scope import guarded_exit
 from ._ticket import Ticket, Tickets
+from ._ticketing import Scope
 
 
 class Skipped(enum.Enum):
@@ -101,7 +101,7 @@ class TryLock[H: Ticket | Tickets = Ticket]:
     ...             print("write with the token", attempt.ticket.token)
     """
 
-    __slots__ = ("_attempt", "_in_use", "_lock", "_origin")
+    __slots__ = ("_attempt", "_lock", "_origin", "_permit")
 
     def __init__(self, lock: HoldBase[H]) -> None:
         # For `__del__`, if the validation fails.
@@ -110,8 +110,8 @@ class TryLock[H: Ticket | Tickets = Ticket]:
         self._lock = lock
         self._origin = call_site()
         self._attempt: Attempt[H] | None = None
-        #: Also held by a skipped block, whose exit would otherwise release the ticket of a concurrent one.
-        self._in_use = threading.Lock()
+        #: As in `Lock`, but a skipped block also takes it. Its exit would otherwise release the ticket of a concurrent one.
+        self._permit = [None]
 
     def __del__(self) -> None:
         if is_discarded(self._origin):
@@ -123,45 +123,62 @@ class TryLock[H: Ticket | Tickets = Ticket]:
         raise TypeError(f"try_hold() alone acquires nothing: {remedy}")
 
     def __enter__(self) -> Attempt[H]:
-        with self._entering() as attempt:
+        attempt = self._start()
+        try:
             attempt._ticket = self._lock.__enter__()
+        except _Contended:
+            pass
+        except BaseException:
+            self._finish()
+            raise
         return attempt
 
-    def __exit__(self, kind: object, error: BaseException | None, trace: object) -> None:
-        try:
-            self._lock.__exit__(kind, error, trace)
-        finally:
-            self._finish(error)
+    @guarded_exit("self._lock._ticket")
+    def __exit__(self, scope: Scope, error: BaseException | None) -> None:
+        if (attempt := self._finish()) is not None and attempt._ticket is not None:
+            self._lock._take_ticket()
+            attempt._ticket._exit_sync(scope, error, True)
+        self._require_check(attempt, error)
 
     async def __aenter__(self) -> Attempt[H]:
-        with self._entering() as attempt:
+        attempt = self._start()
+        try:
             attempt._ticket = await self._lock.__aenter__()
+        except _Contended:
+            pass
+        except BaseException:
+            self._finish()
+            raise
         return attempt
 
-    async def __aexit__(self, kind: object, error: BaseException | None, trace: object) -> None:
-        try:
-            await self._lock.__aexit__(kind, error, trace)
-        finally:
-            self._finish(error)
+    @guarded_exit("self._lock._ticket")
+    async def __aexit__(self, scope: Scope, error: BaseException | None) -> None:
+        if (attempt := self._finish()) is not None and attempt._ticket is not None:
+            await self._lock._exit(scope, error)
+        self._require_check(attempt, error)
 
-    @contextlib.contextmanager
-    def _entering(self) -> Generator[Attempt[H]]:
+    def _abort(self, ticket: H | None, scope: Scope) -> None:
+        self._lock._abort(ticket, scope)
+        self._finish()
+
+    def _start(self) -> Attempt[H]:
         self._origin = None
         keys = self._lock._keys
         attempt: Attempt[H] = Attempt([str(key) for key in keys] if self._lock._result_type is Tickets else str(keys))
-        if not self._in_use.acquire(False):
-            raise RuntimeError(f"try_hold({attempt._keys!r}) is already in use; call it again for a new one")
         try:
-            with contextlib.suppress(_Contended):
-                yield attempt
-        except BaseException:
-            self._in_use.release()
-            raise
+            del self._permit[0]
+        except IndexError:
+            raise RuntimeError(f"try_hold({attempt._keys!r}) is already in use; call it again for a new one") from None
         self._attempt = attempt
+        return attempt
 
-    def _finish(self, error: BaseException | None) -> None:
-        attempt, self._attempt = self._attempt, None
-        self._in_use.release()
+    def _finish(self) -> Attempt[H] | None:
+        if (attempt := self._attempt) is not None:
+            self._attempt = None
+            self._permit.append(None)
+        return attempt
+
+    def _require_check(self, attempt: Attempt[H] | None, error: BaseException | None) -> None:
         if error is None and attempt is not None and not attempt._is_checked:
             remedy = (
                 "add `as attempt`, and check `attempt.skipped` on every path; "

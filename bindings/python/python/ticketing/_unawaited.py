@@ -1,4 +1,4 @@
-"""Rejects the truth test of an acquire that is not awaited. A coroutine is always true, so the work would run unlocked."""
+"""Rejects a call that takes or releases a lock, and is not awaited. The work would run unlocked, or the lock stay held."""
 
 import asyncio
 import contextlib
@@ -7,6 +7,8 @@ import gc
 import inspect
 from collections.abc import Callable, Coroutine, Generator
 from typing import Any, cast
+
+from ._loop import running_loop
 
 
 def truth_test_error(method: str) -> TypeError:
@@ -63,12 +65,29 @@ class _Acquiring(Coroutine[Any, Any, Any]):
         raise truth_test_error(self.__name__)
 
 
+def needs_loop[F: Callable[..., Coroutine[Any, Any, Any]]](method: F) -> F:
+    """Decorates an `async def` that has a `_sync` variant, so that a call from blocking code raises `RuntimeError`."""
+
+    @functools.wraps(method)
+    def call(*args: Any, **kwargs: Any) -> Coroutine[Any, Any, Any]:
+        if running_loop() is None:
+            name = method.__name__
+            raise RuntimeError(
+                f"no running event loop for {name}(): Ticketing's async calls require asyncio. In blocking code, call `{name}_sync`. "
+                "For asyncio.run, run_until_complete, run_coroutine_threadsafe or async_to_sync, wrap the call: "
+                f"`async def call(): return await x.{name}(…)`"
+            )
+        return method(*args, **kwargs)
+
+    # `unittest.mock` then replaces it with an `AsyncMock`.
+    return cast("F", inspect.markcoroutinefunction(call))
+
+
 def acquiring[F: Callable[..., Coroutine[Any, Any, Any]]](method: F) -> F:
-    """Decorates an `async def` that returns a ticket and has a `_sync` variant."""
+    """Like `needs_loop`, for a method that returns a ticket. Its coroutine has no truth value, which would always be true."""
 
     @functools.wraps(method)
     def call(*args: Any, **kwargs: Any) -> _Acquiring:
         return _Acquiring(method(*args, **kwargs))
 
-    # `unittest.mock` then replaces it with an `AsyncMock`.
-    return cast("F", inspect.markcoroutinefunction(call))
+    return cast("F", needs_loop(call))

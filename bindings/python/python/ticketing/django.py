@@ -71,38 +71,35 @@ class LockedCommand(BaseCommand):
         name = f"{type(self).__module__}.{type(self).__name__}"
         broker = check_broker(f"{name}.lock_broker", self.lock_broker)
         shutdown = self.__shutdown
-        with contextlib.ExitStack() as stack:
-            try:
-                lock = broker.hold(
-                    KeyTemplate("lock_key", self.lock_key, options).render(options),
-                    wait=self.lock_wait,
-                    lease=self.lock_lease,
-                    keep=self.lock_keep,
-                    limit=self.lock_limit,
-                    hold_at_least=self.lock_hold_at_least,
-                    stop=shutdown.stop if shutdown else None,
-                )
-                self.ticket = stack.enter_context(lock)
-            except TicketTimeout as error:
-                raise CommandError(f"skipped: lock {error.key!r} is held", returncode=_SKIPPED) from error
-            except TicketError as error:
-                raise CommandError(f"{name} cannot acquire its lock: {error}") from error
-            if shutdown:
-                shutdown.ticket = self.ticket
-            try:
-                result = super().execute(*args, **options)
-            except (KeyboardInterrupt, SystemExit) as error:
-                if shutdown and has_other_threads():
-                    # The interpreter waits for these threads, and then runs its exit hooks.
-                    atexit.register(stack.pop_all().__exit__, type(error), error, None)
-                    if not _call_later(broker._drain_secs, self.ticket._handle.let_expire):
-                        self.ticket._handle.let_expire()
-                    self.ticket._handle.request_stop()
-                raise
-            try:
-                stack.close()
-            except TicketNotHeld as error:
+        has_started = has_returned = False
+        try:
+            with broker.hold(
+                KeyTemplate("lock_key", self.lock_key, options).render(options),
+                wait=self.lock_wait,
+                lease=self.lock_lease,
+                keep=self.lock_keep,
+                limit=self.lock_limit,
+                hold_at_least=self.lock_hold_at_least,
+                stop=shutdown.stop if shutdown else None,
+            ) as ticket:
+                self.ticket, has_started = ticket, True
+                if shutdown:
+                    shutdown.ticket = ticket
+                try:
+                    result = super().execute(*args, **options)
+                except (KeyboardInterrupt, SystemExit) as error:
+                    if shutdown and has_other_threads():
+                        _hold_until_exit(ticket, error, broker._drain_secs)
+                    raise
+                has_returned = True
+        except TicketError as error:
+            if has_returned and isinstance(error, TicketNotHeld):
                 raise CommandError(f"{name} may be incomplete: {error}") from error
+            if has_started:
+                raise
+            if isinstance(error, TicketTimeout):
+                raise CommandError(f"skipped: lock {error.key!r} is held", returncode=_SKIPPED) from error
+            raise CommandError(f"{name} cannot acquire its lock: {error}") from error
         return result
 
     def run_from_argv(self, argv: list[str]) -> None:
@@ -170,6 +167,14 @@ class _Shutdown:
             _exit()
         self._must_unwind = True
         os.kill(os.getpid(), signal.SIGTERM)
+
+
+def _hold_until_exit(ticket: Ticket, error: BaseException, drain_secs: float) -> None:
+    """Opens a second block for the other threads. The interpreter waits for them, and then runs its exit hooks."""
+    if not _call_later(drain_secs, ticket._handle.let_expire):
+        ticket._handle.let_expire()
+    with contextlib.suppress(TicketError):
+        atexit.register(ticket.__enter__().__exit__, type(error), error, None)
 
 
 def _exit() -> None:

@@ -8,10 +8,13 @@ from urllib.parse import parse_qs
 
 from ._adapter import KEEP_SECS, LEASE_SECS, require
 from ._broker import DEFAULT_DRAIN_TIMEOUT, TicketBroker
+from ._calls import run_sync
 from ._errors import TicketBusy, TicketError, TicketNotConnected, TicketNotHeld, TicketTimeout
 from ._indeterminate import TicketIndeterminate
 from ._keys import key_for
+from ._scope import guarded_exit
 from ._ticket import Ticket
+from ._ticketing import Scope
 from ._types import TlsOptions
 
 require("tooz")
@@ -57,31 +60,43 @@ class TicketingLock(locking.Lock):
         """Returns whether the lock was acquired. A number as `blocking`, or `timeout`, limits the wait in seconds."""
         blocking, timeout = utils.convert_blocking(blocking, timeout)
         timeout = timeout if blocking else 0
-        with _tooz_errors("acquire failed"):
-            with self._mutex:
-                # This thread's second share would queue behind a writer that waits for the first.
-                # Other threads must queue, or overlapping readers would starve the writer.
-                for _, ticket in self._own_holds()[-1:]:
-                    if shared and ticket.limit > 1 and not ticket.should_stop():
-                        self._add_hold(ticket)
-                        return True
-            try:
-                ticket = self._driver.broker.hold(
-                    key_for(self.name),
-                    wait=_MAX_WAIT_SECS if timeout is None else timeout,
-                    lease=self._driver._lease_secs,
-                    keep=KEEP_SECS,
-                    shared=shared,
-                    deadline=timeout or None,
-                ).acquire_sync()
-            except TicketTimeout:
-                if timeout is None:
-                    # The caller of a blocking acquire does not check the result.
-                    raise
-                return False
-            with self._mutex:
-                self._add_hold(ticket)
-            return True
+        thread, hold, granted = threading.get_ident(), None, None
+        try:
+            with _tooz_errors("acquire failed"):
+                with self._mutex:
+                    # This thread's second share would queue behind a writer that waits for the first.
+                    # Other threads must queue, or overlapping readers would starve the writer.
+                    for _, ticket in self._own_holds()[-1:]:
+                        if shared and ticket.limit > 1 and not ticket.should_stop():
+                            self._holds.append(hold := (thread, ticket))
+                            return True
+                try:
+                    granted = self._driver.broker.hold(
+                        key_for(self.name),
+                        wait=_MAX_WAIT_SECS if timeout is None else timeout,
+                        lease=self._driver._lease_secs,
+                        keep=KEEP_SECS,
+                        shared=shared,
+                        deadline=timeout or None,
+                    ).acquire_sync()
+                except TicketTimeout:
+                    if timeout is None:
+                        # The caller of a blocking acquire does not check the result.
+                        raise
+                    return False
+                granted.__enter__()
+                with self._mutex:
+                    self._holds.append(hold := (thread, granted))
+                    _held.add(self)
+                return True
+        except BaseException:
+            # A signal handler can raise after any step, and the caller would then never release the lock.
+            if granted is not None:
+                granted._handle.abandon()
+            if hold is not None:
+                with self._mutex:
+                    self._holds.remove(hold)
+            raise
 
     def release(self) -> bool:
         """Undoes one acquire. Returns `False` if there is none, or if the lock was lost."""
@@ -89,35 +104,65 @@ class TicketingLock(locking.Lock):
             return self._release(None)
         return False
 
-    def __exit__(self, exc_type: object, exc_val: BaseException | None, exc_tb: object) -> None:
+    def __call__(self, blocking: bool = True, shared: bool = False, timeout: int | None = None) -> Any:
+        """Returns a context manager that acquires the lock with these arguments."""
+        return _Block(self, blocking, shared, timeout)
+
+    def _exit(self, scope: Scope, error: BaseException | None) -> None:
         """Releases the lock, and raises `ToozError` if it was lost. An exception from the block takes precedence."""
         with _tooz_errors("the block may be incomplete"):
-            self._release(exc_val)
+            self._release(error, scope)
+
+    __exit__: Any = guarded_exit(None)(_exit)
+
+    def _abort(self, _: object, scope: Scope) -> None:
+        self._release(InterruptedError(), scope)
 
     def is_still_owner(self) -> bool:
         """Returns whether the lock is acquired and not lost."""
         return (ticket := self.ticket) is not None and not ticket.loss_only.is_lost()
 
-    def _release(self, error: BaseException | None) -> bool:
-        with self._mutex:
-            if (hold := self._current_hold()) is None:
-                return False
-            self._holds.remove(hold)
-            if not self._holds:
-                _held.discard(self)
-        hold[1].__exit__(None, error, None)
+    def _release(self, error: BaseException | None, scope: Scope | None = None) -> bool:
+        ended = None
+        try:
+            with self._mutex:
+                if (hold := self._current_hold()) is None:
+                    return False
+                ticket, is_last, index = hold[1], self._holds.count(hold) == 1, self._holds.index(hold)
+                # These steps make no call before the last one, so a signal handler cannot separate them.
+                del self._holds[index]
+                ended = ticket if is_last else None
+                if scope is not None:
+                    scope.dismiss()
+                if not self._holds:
+                    _held.discard(self)
+        finally:
+            if ended is not None:
+                ended.__exit__(None, error, None)
+        if not is_last and error is None:
+            run_sync(ticket._handle.outcome)
         return True
-
-    def _add_hold(self, ticket: Ticket) -> None:
-        # The core counts the blocks of a ticket, and releases it after the last one.
-        self._holds.append((threading.get_ident(), ticket.__enter__()))
-        _held.add(self)
 
     def _own_holds(self) -> list[tuple[int, Ticket]]:
         return [hold for hold in self._holds.copy() if hold[0] == threading.get_ident()]
 
     def _current_hold(self) -> tuple[int, Ticket] | None:
         return next(iter(self._own_holds()[-1:] or self._holds[:1]), None)
+
+
+class _Block:
+    """The result of calling a lock. A signal handler could interrupt the exit of the base class's equivalent."""
+
+    def __init__(self, lock: TicketingLock, blocking: bool, shared: bool, timeout: int | None) -> None:
+        self._lock, self._blocking, self._shared, self._timeout = lock, blocking, shared, timeout
+        self._abort = lock._abort
+
+    def __enter__(self) -> TicketingLock:
+        return self._lock.__enter__(self._blocking, self._shared, self._timeout)
+
+    @guarded_exit(None)
+    def __exit__(self, scope: Scope, error: BaseException | None) -> None:
+        self._lock._exit(scope, error)
 
 
 class TicketingDriver(coordination.CoordinationDriver):
