@@ -40,7 +40,7 @@ test_pip() {
     check_binaries venv/bin
     acquires_lock venv/bin/python -I -c '
 import sys, ticketing
-with ticketing.TicketBroker(sys.argv[1:]) as broker, broker.lock("seat:12", wait=60, lease=60) as ticket:
+with ticketing.TicketBroker(sys.argv[1:]) as broker, broker.hold("seat:12") as ticket:
     print("token", ticket.token)'
 
     step "pip: each wheel has the manylinux tag that auditwheel derives"
@@ -68,7 +68,7 @@ import { TicketBroker } from 'ticketing';
 import 'ticketing/fencing';
 import 'ticketing/testing';
 const broker = new TicketBroker({ addrs: process.argv.slice(1) });
-await broker.withLock('seat:12', { wait: 60 }, (ticket) => console.log('token ' + ticket.token));
+await broker.hold('seat:12', (ticket) => console.log('token ' + ticket.token));
 await broker.close();"
 
     step "npm: a local tarball of the server is stripped"
