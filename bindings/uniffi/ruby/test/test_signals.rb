@@ -1,5 +1,7 @@
 # frozen_string_literal: true
 
+require 'rbconfig'
+
 require_relative 'support'
 
 # Ruby cannot defer a `trap` handler, so its exception can arrive between any two steps of the gem.
@@ -87,6 +89,22 @@ class SignalsTest < Minitest::Test
       assert_raises(Signalled) { @broker.hold('k') { |ticket| monitor = ticket.monitor } }
     end
     assert_predicate monitor, :lost?
+  end
+
+  def test_a_signal_while_an_argument_is_encoded_frees_no_buffer_twice
+    program = child({ 'TICKETING_SERVERS' => start_server }, RbConfig.ruby, '-e', <<~'RUBY')
+      require 'ticketing'
+      broker = Ticketing.from_env
+      keys = Array.new(100) { "#{_1}#{'k' * 100}" }
+      # Each reallocation of the buffer is interrupted in turn. The generated code rescues only a StandardError.
+      ((1..8).to_a * 20).each do |step|
+        trace = TracePoint.new(:c_return) { raise IOError if _1.method_id.end_with?('_reserve') && (step -= 1).zero? }
+        trace.enable { broker.hold(keys) { abort 'the call was not interrupted' } }
+      rescue IOError
+        nil
+      end
+    RUBY
+    assert_predicate program.status, :success?, program.lines.first(5).join
   end
 
   private

@@ -21,4 +21,18 @@ module Ticketing
   end
 
   TicketingUniffi.use_snake_case
+
+  # The native +reserve+ frees the buffer that it replaces. If an interrupt arrives before the generated code has stored
+  # the new one, that code frees the old one again. Emptying the old one first turns the double free into a small leak.
+  module MovingReserve # :nodoc: all
+    def reserve(buffer, additional)
+      # With ffi 1.15, `dup` crashes on a struct that a function has returned.
+      moved = new
+      buffer.members.each { |field| moved[field] = buffer[field] }
+      buffer.clear
+      super(moved, additional)
+    end
+  end
+  TicketingUniffi::RustBuffer.singleton_class.prepend(MovingReserve)
+  private_constant :MovingReserve
 end
