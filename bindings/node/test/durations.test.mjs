@@ -5,7 +5,7 @@ import { test } from 'node:test';
 import { runInNewContext } from 'node:vm';
 
 import { TicketBroker, fromEnv } from '../index.mjs';
-import { connect, failure, start, until } from './support.mjs';
+import { connect, failure, start } from './support.mjs';
 
 const duration = (seconds) => Temporal.Duration.from({ seconds });
 
@@ -15,6 +15,13 @@ const foreignDuration = (seconds) => runInNewContext(`Temporal.Duration.from({ s
 const units = (seconds) => ({ minutes: Math.trunc(seconds / 60), milliseconds: (seconds % 60) * 1000 });
 
 const GRANT = { key: 'k', token: '1', owner: '1', domain: null, remaining: 1 };
+
+/** Resolves to an elector once its function has started. The function never returns. */
+function hangingLeader(broker, options) {
+  return new Promise((started) => {
+    const elector = broker.elector('leader', 'a', options, () => new Promise(() => started(elector))).start();
+  });
+}
 
 /** Each of these passes its argument as one duration, under the name that errors use. */
 function parameters(broker, ticket) {
@@ -78,8 +85,7 @@ for (const form of [duration, foreignDuration, units]) {
     assert.ok((await broker.hold('job', { holdAtLeast: form(200) }, (held) => held.remaining())) > 140);
     assert.deepEqual(await broker.tryHold('job', assert.fail), { skipped: true });
 
-    const elector = broker.elector('leader', 'a', { lease: form(100) }, () => new Promise(() => {})).start();
-    await until('the term', () => elector.isLeader);
+    const elector = await hangingLeader(broker, { lease: form(100) });
     await assert.rejects(elector.stop(form(1)), /did not stop within 1 s/);
   });
 }
@@ -115,12 +121,9 @@ test('a Temporal.Duration is never taken for empty options', async (t) => {
 });
 
 test('a duration keeps its fraction of a second, and a day is 24 hours', async (t) => {
-  const broker = await start(t);
-  const elector = broker.elector('leader', 'a', () => finished.promise).start();
-  const finished = Promise.withResolvers();
-  await until('the term', () => elector.isLeader);
+  const broker = await start(t, { drainTimeout: 0 });
+  const elector = await hangingLeader(broker);
   await assert.rejects(elector.stop({ milliseconds: 25 }), /within 0.025 s/);
-  finished.resolve();
   await (await broker.acquire('k', { wait: { days: 1 } })).release();
   await assert.rejects(broker.acquire('k', { wait: { days: 1, seconds: 1 } }), /invalid wait/);
 });
