@@ -156,7 +156,7 @@ test('the status page', async (t) => {
       const response = await fetch(`${leader.admin}/locks/${key}`);
       return response.ok ? response.json() : {};
     };
-    for (let holder = 0; holder < 2; holder++) hold(t, cluster, 'lock', 'builds', '--limit', '3');
+    for (let holder = 0; holder < 2; holder++) hold(t, cluster, 'hold', 'builds', '--limit', '3');
     hold(t, cluster, 'elect', 'scheduler', '--value', HOSTILE);
     await until('the holders', async () => (await fetchLock('builds')).holder_count === 2 && (await fetchLock('scheduler')).value);
     await page.fill('#find', 'builds');
@@ -282,7 +282,7 @@ test('the status page with tenants', async (t) => {
     credential.shop-web = { tenant = 'shop', secret_file = 'shop', acquire = ['shop/'] }`;
   const server = await startWithTenants(t, policy, ['shop']);
   const { page, errors } = await open(await openBrowser(t, chromium), server, { username: 'any', password: secretOf('admin') });
-  const lock = (key) => hold(t, server, '--secret-file', server.secretFile('shop'), 'lock', '--wait', '200', '--lease', '200', key);
+  const lock = (key) => hold(t, server, '--secret-file', server.secretFile('shop'), 'hold', '--wait', '200', '--lease', '200', key);
   const quota = (tenant, column, hasText) => page.locator(`#quotas tr[data-key=${tenant}] td:nth-of-type(${column})`, { hasText });
   lock('shop/seat');
   await page.locator('#held tr', { hasText: /shop\/seat.*\(shop-web\)/ }).waitFor();
