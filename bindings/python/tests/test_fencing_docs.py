@@ -48,7 +48,7 @@ def test_alembic_keeps_the_fence_table(database: Database) -> None:
         context = EnvironmentContext(Config(), mock.Mock())
         names = {"context": context, "connection": connection, "target_metadata": models}
         exec(block("docs/reference/fence-table.md", "python", "context.configure"), names)
-        changes: list[Any] = compare_metadata(context.get_context(), models)
+        changes: Any = compare_metadata(context.get_context(), models)
     engine.dispose()
     assert [(kind, table.name) for kind, table in changes] == [("remove_table", "seats")]
 
