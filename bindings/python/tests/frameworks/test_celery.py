@@ -164,6 +164,42 @@ def test_task_that_cannot_be_sent_stays_in_the_worker(broker: TicketBroker, reco
         held.release_sync()
 
 
+@pytest.mark.parametrize("mode", ["retry", "wait", "skip"])
+def test_soft_time_limit_during_the_wait_sends_the_task_again(broker: TicketBroker, mode: Mode) -> None:
+    def job() -> None:
+        pass
+
+    def interrupt() -> None:
+        eventually(lambda: broker.status_sync("inner").waiters == 1)
+        os.kill(os.getpid(), signal.SIGUSR1)
+
+    def raise_limit(*_: object) -> None:
+        raise SoftTimeLimitExceeded
+
+    previous = signal.signal(signal.SIGUSR1, raise_limit)
+    with broker.hold("inner"), Celery(broker="memory://") as app, ThreadPoolExecutor() as pool:
+        outer = locked(broker, "outer", on_contention="retry", hold_at_least=3600)
+        task = app.task(shared=False)(outer(locked(broker, "inner", on_contention=mode, wait=3600)(job)))
+        app.control.purge()
+        pool.submit(interrupt)
+        state = build_tracer(task.name, task, app=app)("id", (), {}, {"id": "id"}).info
+        signal.signal(signal.SIGUSR1, previous)
+        assert (state.state, app.control.purge()) == ("RETRY", 1)
+    assert is_free(broker, "outer")
+
+
+@pytest.mark.parametrize(("argument", "serializer"), [({1: (2, 3)}, "pickle"), ({"1": [2, 3]}, "json")])
+def test_task_is_sent_again_with_the_same_arguments(broker: TicketBroker, argument: object, serializer: str) -> None:
+    def job(value: object) -> None:
+        pass
+
+    with broker.hold("key"), Celery(broker="memory://") as app, mock.patch.object(Task, "apply_async") as send:
+        app.conf.accept_content = ["pickle", "json"]
+        task = app.task(shared=False)(locked(broker, "key")(job))
+        build_tracer(task.name, task, app=app)("id", [argument], {}, {"id": "id", "args": [argument]})
+    assert send.call_args.kwargs.get("serializer", "json") == serializer
+
+
 @pytest.mark.parametrize("accepted", ["pickle", "application/x-python-serialize"])
 def test_task_is_sent_again_with_a_serializer_that_fits_its_arguments(broker: TicketBroker, accepted: str) -> None:
     def job(ids: set[int]) -> None:

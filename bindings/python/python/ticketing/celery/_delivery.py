@@ -11,9 +11,9 @@ from typing import Any
 from celery import Task
 from celery.exceptions import Retry, SoftTimeLimitExceeded
 from kombu.exceptions import EncodeError
-from kombu.serialization import registry
+from kombu.serialization import dumps, loads, registry
 
-from .._errors import TicketError
+from .._errors import TicketTimeout
 from .._log import logger
 
 #: How long a redelivered task has found its lock held. A message that is sent again loses the `redelivered` flag.
@@ -25,7 +25,7 @@ PAUSE_SECS = 1
 class Postponed(BaseException):
     """Unwinds the outer `locked` decorators of a task that cannot start. No `except Exception` between them stops it."""
 
-    def __init__(self, error: TicketError, delay_secs: float) -> None:
+    def __init__(self, error: Exception, delay_secs: float) -> None:
         self.error, self.delay_secs = error, delay_secs
 
 
@@ -72,9 +72,9 @@ class Delivery:
         finally:
             self.is_running = False
 
-    def _send_or_pause(self, error: TicketError, delay_secs: float) -> Any:
+    def _send_or_pause(self, error: Exception, delay_secs: float) -> Any:
         """Returns the signature that was sent, or `None` if the caller should try the lock again."""
-        is_out_of_time = False
+        is_out_of_time = isinstance(error, SoftTimeLimitExceeded)
         while True:
             try:
                 try:
@@ -92,7 +92,7 @@ class Delivery:
                 # The limit fires only once, so the task must not start in this worker any more.
                 is_out_of_time = True
 
-    def _send(self, error: TicketError, delay_secs: float) -> Any:
+    def _send(self, error: Exception, delay_secs: float) -> Any:
         """`Task.retry` would spend the task's `max_retries` on contention, and then drop the work."""
         task = self.task
         signature = task.signature_from_request(countdown=delay_secs, retries=task.request.retries)
@@ -100,11 +100,15 @@ class Delivery:
         options["headers"] = dict(options.get("headers") or {})
         if self.contended_secs is not None:
             # An outage restarts the count, because a failover can extend the lock of the crashed attempt.
-            options["headers"][CONTENDED_HEADER] = self.contended_secs + delay_secs if error.kind == "timeout" else 0
+            options["headers"][CONTENDED_HEADER] = self.contended_secs + delay_secs if isinstance(error, TicketTimeout) else 0
         # The sender may have masked the arguments.
         options.update({name: task.request.get(name) for name in ("argsrepr", "kwargsrepr")})
         # The sender may have chosen another serializer than the task's. The request does not name it, but the worker accepts it.
         serializers = [registry.type_to_name.get(it, it) for it in task.app.conf.accept_content or ()]
+        # JSON also encodes a tuple or an integer key, but as another value.
+        arguments = [list(signature.args), dict(signature.kwargs)]
+        if exact := next((it for it in [task.serializer, *serializers] if _preserves(it, arguments)), None):
+            options["serializer"] = exact
         while True:
             try:
                 # A base class that deduplicates, such as celery-once's `QueueOnce`, would discard the message as a duplicate.
@@ -114,3 +118,13 @@ class Delivery:
                 if not serializers:
                     raise
                 options["serializer"] = serializers.pop(0)
+
+
+def _preserves(serializer: str, value: object) -> bool:
+    try:
+        content_type, encoding, data = dumps(value, serializer)
+        return bool(loads(data, content_type, encoding, accept=[content_type]) == value)
+    except SoftTimeLimitExceeded:
+        raise
+    except Exception:
+        return False

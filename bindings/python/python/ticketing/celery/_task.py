@@ -12,6 +12,7 @@ from collections.abc import Callable
 from typing import Any, Literal, overload
 
 from celery import current_task, schedules, signals
+from celery.exceptions import SoftTimeLimitExceeded
 
 from .._adapter import KEEP_SECS, LEASE_SECS, KeyTemplate, check_broker, has_other_threads
 from .._broker import TicketBroker
@@ -107,6 +108,7 @@ def locked[**P, R](
 
     If an outage or a leader change fails the acquire, `skip` raises, and the other modes send the task again.
     If the worker's client is misconfigured or closed, every mode logs an error and sends the task again.
+    Every mode also sends it again if its soft time limit fires before it has started.
 
     A task that cannot be sent, as during an outage of Celery's broker, stays in the worker, which tries the lock and the
     send again every second. After its soft time limit, it tries only the send. Its hard time limit still ends it.
@@ -238,6 +240,10 @@ def locked[**P, R](
                     raise
                 skip_or_raise(task, function.__qualname__, error)
                 return None
+            except SoftTimeLimitExceeded as error:
+                if Delivery.of(task):
+                    raise Postponed(error, _random_delay_secs(countdown_secs)) from None
+                raise
 
         @functools.wraps(function)
         def run(*args: P.args, **kwargs: P.kwargs) -> R | None:
