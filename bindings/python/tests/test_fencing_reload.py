@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 from fences import Database, FakeTicket
-from sqlalchemy import JSON, Column, ForeignKey, PickleType, Table, create_engine, event, inspect, literal, select
+from sqlalchemy import JSON, Column, ForeignKey, PickleType, Table, TypeDecorator, create_engine, event, inspect, literal, select
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from sqlalchemy.ext.mutable import MutableDict
 from sqlalchemy.orm import (
@@ -110,6 +110,28 @@ class Node(Base):
 
 
 Table("link", Base.metadata, Column("node_id", ForeignKey("node.id")), Column("item_id", ForeignKey("item.id")))
+
+
+class Settings(TypeDecorator[Any]):
+    impl = JSON
+    cache_ok = True
+
+
+class Line(Base):
+    __tablename__ = "line"
+    id: Mapped[int] = mapped_column(primary_key=True)
+    settings: Mapped[Any] = mapped_column(Settings, nullable=True)
+    ordered: Mapped[list[Entry]] = relationship(order_by="Entry.position.desc()")
+    keyed: Mapped[dict[int, Entry]] = relationship(collection_class=attribute_keyed_dict("position"), viewonly=True)
+    latest: Mapped[Entry | None] = relationship(order_by="Entry.id.desc()", uselist=False, viewonly=True)
+
+
+class Entry(Base):
+    __tablename__ = "entry"
+    id: Mapped[int] = mapped_column(primary_key=True)
+    line_id: Mapped[int] = mapped_column(ForeignKey("line.id"))
+    position: Mapped[int]
+    views: Mapped[int]
 
 
 class Opaque:
@@ -271,8 +293,29 @@ def test_assignment_raises_only_if_the_object_was_stale(session: Session, databa
 def test_own_committed_values_are_equal_in_their_stored_form(session: Session) -> None:
     document = session.get_one(Document, 1)
     document.plain, document.pickled = {7: (1, 2)}, Opaque()
+    session.add(line := Line(id=1, settings={7: (1, 2)}))
     session.commit()
     guard(session, TICKET)
+    assert line.settings == {7: (1, 2)}
+
+
+@pytest.mark.filterwarnings("ignore:Multiple rows returned with uselist=False")
+@pytest.mark.parametrize(
+    ("attribute", "write", "is_stale"),
+    [
+        ("ordered", "UPDATE entry SET position = 3 - position", True),
+        ("keyed", "UPDATE entry SET position = 3 - position", True),
+        ("latest", "INSERT INTO entry VALUES (3, 1, 3, 0)", True),
+        *((attribute, "UPDATE entry SET views = 1", False) for attribute in ("ordered", "keyed", "latest")),
+    ],
+)
+def test_order_of_a_relationship_counts(session: Session, database: Database, attribute: str, write: str, is_stale: bool) -> None:
+    database.run("INSERT INTO line VALUES (1, NULL)", "INSERT INTO entry VALUES (1, 1, 1, 0), (2, 1, 2, 0)")
+    line = session.get_one(Line, 1)
+    getattr(line, attribute)
+    database.run(write)
+    with rejects(f"Line.{attribute}", is_stale):
+        guard(session, TICKET)
 
 
 @pytest.mark.filterwarnings("ignore::ticketing.TicketWarning")

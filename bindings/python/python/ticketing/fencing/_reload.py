@@ -12,14 +12,16 @@ from dataclasses import dataclass, field
 from datetime import date, time, timedelta
 from enum import Enum
 from functools import lru_cache
+from itertools import chain
 from numbers import Number
 from typing import Any
 from uuid import UUID
 from weakref import WeakSet
 
-from sqlalchemy import JSON, Column, ColumnElement, event, inspect, select, tuple_
+from sqlalchemy import JSON, Column, ColumnElement, TypeDecorator, event, inspect, select, tuple_
 from sqlalchemy.exc import InvalidRequestError
-from sqlalchemy.orm import InstanceState, Mapper, RelationshipProperty, Session, SessionTransaction, aliased
+from sqlalchemy.orm import InstanceState, KeyFuncDict, Mapper, RelationshipProperty, Session, SessionTransaction, aliased
+from sqlalchemy.sql import visitors
 from sqlalchemy.types import TypeEngine
 
 from .._log import logger
@@ -115,6 +117,7 @@ def _reload(session: Session, states: Iterable[InstanceState[Any]]) -> Findings:
             columns = tuple(it.key for it in state.mapper.column_attrs if _is_cached(state, it.key))
             groups[state.mapper, columns].append(state)
 
+    refreshed: dict[InstanceState[Any], list[str]] = {}
     for (mapper, columns), group in groups.items():
         for start in range(0, len(group), _BATCH_SIZE):
             batch: _Batch = {it.identity: it for it in group[start : start + _BATCH_SIZE]}
@@ -126,7 +129,11 @@ def _reload(session: Session, states: Iterable[InstanceState[Any]]) -> Findings:
                 query = select(*key, *(getattr(mapper.class_, it) for it in columns)).select_from(mapper)
                 rows = {tuple(row[: len(key)]): row[len(key) :] for row in session.execute(query.where(_is_in(key, batch)))}
                 for identity, state in batch.items():
-                    _refresh(session, state, columns, dict(zip(columns, rows.get(identity, ()))), findings)
+                    if changed := _refresh(session, state, columns, dict(zip(columns, rows.get(identity, ()))), findings):
+                        refreshed[state] = changed
+    if refreshed:
+        for state in chain.from_iterable(groups.values()):
+            _check_order(state, refreshed, findings)
     return findings
 
 
@@ -171,19 +178,39 @@ def _check_relationship(
     parent = aliased(mapper, flat=True)
     key = _primary_key(mapper, parent)
     query = select(*key, *_primary_key(relationship.mapper, relationship.entity.entity)).select_from(parent)
+    # A reference that matches several rows, such as the latest of a list, has loaded only the first.
+    order = relationship.order_by if not relationship.uselist and relationship.secondary is None else None
+    query = query.order_by(*order or ())
     stored: dict[Any, set[Any]] = defaultdict(set)
     # The outer join distinguishes an empty relationship from a missing parent, which `_refresh` reports.
     for row in session.execute(query.outerjoin(getattr(parent, relationship.key)).where(_is_in(key, loaded))):
-        member = tuple(row[len(key) :])
-        stored[tuple(row[: len(key)])].update([member] if any(it is not None for it in member) else [])
+        member, found = tuple(row[len(key) :]), stored[tuple(row[: len(key)])]
+        if any(it is not None for it in member) and not (order and found):
+            found.add(member)
     if any(members != stored.get(identity, members) for identity, members in loaded.items()):
         findings.stale.add(name)
 
 
+def _check_order(state: InstanceState[Any], refreshed: Mapping[InstanceState[Any], list[str]], findings: Findings) -> None:
+    """Finds the collections that have the right members, but whose order or keys come from their old values.
+
+    A comparison with the order of a query would also reject rows that tie.
+    """
+    for relationship in state.mapper.relationships:
+        if not relationship.uselist or not (collection := state.dict.get(relationship.key)):
+            continue
+        sort_columns = {it for term in relationship.order_by or () for it in visitors.iterate(term) if isinstance(it, Column)}
+        is_keyed = isinstance(collection, KeyFuncDict)
+        for key, member in collection.items() if is_keyed else enumerate(state.attrs[relationship.key].history.unchanged):
+            changed = [inspect(member).mapper.columns[it] for it in refreshed.get(inspect(member), ())]
+            if changed and (not sort_columns.isdisjoint(changed) or is_keyed and collection.keyfunc(member) != key):
+                findings.stale.add(f"the loaded relationship {state.class_.__name__}.{relationship.key}")
+
+
 def _refresh(
     session: Session, state: InstanceState[Any], columns: Iterable[str], stored: Mapping[str, Any], findings: Findings
-) -> None:
-    """Refreshes only the columns that differ, unless that could drop a change or conceal a conflict.
+) -> list[str]:
+    """Refreshes and returns only the columns that differ, unless that could drop a change or conceal a conflict.
 
     `stored` is empty if the row was deleted, or if the application's loader criteria hide it.
     """
@@ -212,14 +239,15 @@ def _refresh(
         elif stored:
             findings.stale.add(f"{name}.{it} of a modified object")
     if not outdated or findings.stale:
-        return
+        return []
     try:
         session.refresh(state.object, outdated)
     except InvalidRequestError:
         findings.stale.add(f"a deleted {name}")
-        return
+        return []
     for it in outdated:
         _log_once(state.mapper, it)
+    return outdated
 
 
 def _is_equal(column_type: TypeEngine[Any], cached: object, stored: object) -> bool:
@@ -228,8 +256,10 @@ def _is_equal(column_type: TypeEngine[Any], cached: object, stored: object) -> b
         return True
     if not isinstance(cached, _IMMUTABLE):
         with contextlib.suppress(Exception):
-            if isinstance(column_type, JSON):
-                return bool(json.loads(json.dumps(cached)) == stored)
+            if isinstance(column_type.impl_instance if isinstance(column_type, TypeDecorator) else column_type, JSON):
+                # A decorator can return objects that only pickle can compare.
+                with contextlib.suppress(TypeError):
+                    return bool(json.loads(json.dumps(cached)) == json.loads(json.dumps(stored)))
             return pickle.dumps(pickle.loads(pickle.dumps(cached))) == pickle.dumps(stored)
     return False
 

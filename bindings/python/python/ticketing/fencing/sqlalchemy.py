@@ -41,9 +41,10 @@ def guard(session: Session | scoped_session[Any] | Connection, ticket: Claims, *
     The first guard with a token reloads the cached columns of the session's unmodified objects, so compute new values
     after it. It flushes and expires nothing. It only compares the data that it cannot reload safely, and raises
     `UnusableFence` if that differs from the database: a loaded collection or reference, a mutable value such as JSON,
-    a version counter, a column of a modified object, or a deleted row. It cannot distinguish another holder's write from
-    your own edit in place, or from a collection that was loaded with a filter, so those raise too. Start a new session
-    inside the lock instead. A modified object, and data that it cannot compare, cause a `TicketWarning`.
+    a version counter, a column of a modified object, or the deleted row of an unmodified one. It cannot distinguish
+    another holder's write from your own edit in place, or from a collection that was loaded with a filter, so those
+    raise too. Start a new session inside the lock instead. A modified object, and data that it cannot compare, cause a
+    `TicketWarning`.
     An object that you add or merge after the guard is not reloaded, so query it again instead.
     To reload and compare nothing, pass `session.connection()`. If you use `schema_translate_map`, import this module before the
     first query, so that it detects the sessions that mix schemas.
