@@ -180,7 +180,7 @@ static void times(ticketing_broker broker)
     EXPECT(TICKETING_INVALID_INPUT, ticketing_keep(ticket, -1, on_complete, &result));
     OK(ticketing_keep(ticket, 1e300, NULL, NULL));
     EXPECT(TICKETING_INVALID_INPUT, ticketing_keep(ticket, 10, on_complete, &result));
-    CHECK(strstr(ticketing_last_message(), "keep was already called") != NULL);
+    CHECK(strstr(ticketing_last_message(), "already has a time limit") != NULL);
     OK(ticketing_release(ticket));
     CHECK(result.calls == 0);
     EXPECT(TICKETING_INVALID_INPUT, ticketing_wait_ready(broker, (double)NAN));

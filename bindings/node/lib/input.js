@@ -85,7 +85,7 @@ const ENVIRONMENT = Symbol('environment');
 const FIXED_UNITS = ['days', 'hours', 'minutes', 'seconds', 'milliseconds', 'microseconds', 'nanoseconds'];
 const CALENDAR_UNITS = ['years', 'months', 'weeks'];
 
-const DURATION_FORMS = 'a number of seconds, a Temporal.Duration or an object such as { minutes: 5 }';
+const DURATION_FORMS = 'a number of seconds, a Temporal.Duration or an object such as { seconds: 30 }';
 
 /** @type {(name: string, expected: string, value: unknown) => TypeError} */
 function typeError(name, expected, value) {

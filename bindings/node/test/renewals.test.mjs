@@ -126,7 +126,7 @@ test('invalid renew and keep calls are rejected immediately', async (t) => {
   for (const upTo of [undefined, null, '60', 60n, {}]) assert.throws(() => ticket.keep(upTo), TypeError, `${upTo}`);
 
   const kept = ticket.keep(HOUR);
-  assert.throws(() => ticket.keep(HOUR), { code: 'invalid_input', message: /keep was already called/ });
+  assert.throws(() => ticket.keep(HOUR), { code: 'invalid_input', message: /already has a time limit/ });
   await ticket.release();
   assert.equal(await kept.lost(), false);
   for (const ended of [ticket, await broker.acquire('k').then((next) => next.detach() && next)]) {

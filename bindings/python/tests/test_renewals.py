@@ -57,7 +57,7 @@ async def test_invalid_renew_and_keep_calls_are_rejected(server: Server, key: st
         assert ticket.kept
     kept = ticket.keep(HOUR)
     assert ticket.kept is kept and not kept.is_lost()
-    with pytest.raises(ticketing.TicketInvalidInput, match="keep was already called"):
+    with pytest.raises(ticketing.TicketInvalidInput, match="already has a time limit"):
         ticket.keep(HOUR)
     with pytest.raises(ticketing.TicketInvalidInput, match="invalid timeout"):
         kept.lost_sync(-1)

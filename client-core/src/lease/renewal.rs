@@ -51,7 +51,7 @@ impl Holder {
 
     /// Like [`keep`](Self::keep), without checking the client or the server.
     pub(crate) fn keep_unchecked(&self, plan: RenewalPlan, if_kept: IfKept) -> Result<Kept, Cause> {
-        let misuse = "`keep` was already called on this ticket; the first time limit stands";
+        let misuse = "this ticket already has a time limit from `keep`, and that first limit stands";
         let starts_loop = self.update(|lifecycle, now| match if_kept {
             IfKept::Fail if lifecycle.is_kept() => Err(Cause::Invalid(Invalid::named(misuse))),
             IfKept::Join if lifecycle.is_kept() => Ok(false),

@@ -260,7 +260,7 @@ impl Ticket {
     /// # Errors
     /// - `Unsupported`: the server does not support renewal, so the lock cannot last for `up_to`. This is
     ///   returned immediately, and the lock stays held.
-    /// - `InvalidInput`: `keep` was already called on this ticket.
+    /// - `InvalidInput`: the ticket already has a time limit from `keep`.
     /// - `Closed`: the client is closed.
     pub fn keep(&self, up_to: Duration) -> Result<Kept, TicketError> {
         self.keep_with(up_to.into())

@@ -36,7 +36,7 @@ macro_rules! loss_reasons {
 
 loss_reasons! {
     /// The time limit that was passed to `keep` is reached.
-    TimeLimit = "time_limit", "the keep time limit was reached; without keep, that is the call's lease, so raise or omit the lease";
+    TimeLimit = "time_limit", "the keep time limit was reached; raise or omit keep, or with a keep of 0, raise the lease";
     /// The server declined to extend the lease, usually because of its `--max-hold`.
     RenewalRejected = "renewal_rejected",
         "the server rejected the renewal (check its --max-hold, or --max-leader-hold for a leader)";

@@ -110,7 +110,7 @@ class RenewalsTest < Minitest::Test
 
     kept = nil
     capture_io { kept = ticket.keep(10**20) }
-    assert_match(/keep was already called/, assert_invalid { ticket.keep(10) }.message)
+    assert_match(/already has a time limit/, assert_invalid { ticket.keep(10) }.message)
     assert_same kept, ticket.kept
     assert_raises(TypeError) { Marshal.dump(kept) }
     ticket.release
