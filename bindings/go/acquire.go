@@ -53,6 +53,7 @@ type acquisition struct {
 	options native.Options
 	keep    time.Duration
 	isHold  bool
+	hasWork bool  // whether the call takes a function, which runs in a block
 	err     error // of an invalid option
 }
 
@@ -91,21 +92,22 @@ func (b *Broker) acquire(ctx, parent context.Context, request *native.Request, o
 	return a.run(ctx, request)
 }
 
+// run returns the ticket of a request. It is nil if a try-lock has skipped, or an elector is stopped.
 func (a *acquisition) run(ctx context.Context, request *native.Request) (*holding, error) {
 	c, err := a.broker.start(ctx, request)
 	if err != nil {
 		return nil, err
 	}
 	result, err := a.receive(ctx, c)
-	if err != nil {
+	if err != nil || result.LockCount == 0 {
 		return nil, err
 	}
 	return a.deliver(result, request.Key)
 }
 
-// receive waits for the grant.
+// receive waits for the grant, and claims it. A hold has then started.
 func (a *acquisition) receive(ctx context.Context, c call) (native.Result, error) {
-	result, err := c.wait(ctx)
+	result, err := c.wait(ctx, a.isHold || a.hasWork)
 	if e, ok := err.(*Error); ok && e.Kind == ErrIndeterminate {
 		e.acquisition = *a
 	}
@@ -115,16 +117,11 @@ func (a *acquisition) receive(ctx context.Context, c call) (native.Result, error
 // deliver turns a grant into a ticket, just before the caller gets it. key is empty unless the call is for a single key.
 func (a *acquisition) deliver(result native.Result, key string) (*holding, error) {
 	h := newHolding(a, result, key)
-	// The lease has been running since the grant arrived.
-	err := h.execute(native.OpCheck)
-	if err == nil && !a.isHold && a.keep > 0 {
-		// Until the time limit, the wait of Keep keeps h reachable, and therefore renewed.
-		err = h.Keep(a.keep)
-	}
-	if err != nil {
-		h.end()
-		h.handle.Abandon()
-		return nil, err
+	if !a.isHold && a.keep > 0 {
+		if err := h.Keep(a.keep); err != nil {
+			h.ticket.Abandon()
+			return nil, err
+		}
 	}
 	return h, nil
 }

@@ -28,11 +28,10 @@ import (
 // Create one with [FromEnv] or [Connect].
 type Broker struct {
 	handle native.Broker
-	queue  *native.Queue
+	slots  *native.Slots
 	close  sync.Once
 
 	subscribers subscriberList
-	inboxes     sync.Pool
 	isBubbled   bool // whether the reader runs in a testing/synctest bubble
 }
 
@@ -65,17 +64,17 @@ func open(base *config, options []Option) (*Broker, error) {
 	if err != nil {
 		return nil, err
 	}
-	queue, err := native.OpenQueue(nil)
+	slots, err := native.OpenSlots(newChannel)
 	if err == nil {
 		if err = logs.retain(); err != nil {
-			queue.Close()
+			slots.Close()
 		}
 	}
 	if err != nil {
 		return nil, &Error{Kind: ErrClientCapacity, Transient: true, message: "cannot create a client: " + err.Error()}
 	}
 	handle, failure := native.Open(config)
-	b := &Broker{handle: handle, queue: queue, isBubbled: inBubble()}
+	b := &Broker{handle: handle, slots: slots, isBubbled: inBubble()}
 	if failure != nil {
 		b.Close()
 		return nil, newError(failure)
@@ -84,7 +83,7 @@ func open(base *config, options []Option) (*Broker, error) {
 }
 
 // isOpened reports whether b came from Connect.
-func (b *Broker) isOpened() bool { return b != nil && b.queue != nil }
+func (b *Broker) isOpened() bool { return b != nil && b.slots != nil }
 
 func errNotOpened() error { return invalid("the Broker is nil or zero: create it with Connect") }
 
@@ -104,7 +103,7 @@ func (b *Broker) Close() error {
 	}
 	b.close.Do(func() {
 		b.handle.Free()
-		b.queue.Close()
+		b.slots.Close()
 		flush(b.subscribers.get()...)
 		logs.release()
 	})

@@ -8,28 +8,8 @@ import (
 
 // call is a submitted request.
 type call struct {
-	handle native.Call
-	inbox  *inbox
-}
-
-// inbox receives the result of one call at a time.
-type inbox struct {
-	result chan native.Result
-	broker *Broker
-	put    func(native.Result)
-}
-
-func (b *Broker) takeInbox() *inbox {
-	if i, ok := b.inboxes.Get().(*inbox); ok {
-		return i
-	}
-	i := &inbox{broker: b}
-	outsideBubble(func() { i.result = make(chan native.Result, 1) })
-	i.put = func(result native.Result) {
-		b.queue.Waking()
-		i.result <- result
-	}
-	return i
+	native.Call
+	untrack func()
 }
 
 // run submits a request and waits for its result.
@@ -38,7 +18,7 @@ func (b *Broker) run(ctx context.Context, request *native.Request) (native.Resul
 	if err != nil {
 		return native.Result{}, err
 	}
-	return c.wait(ctx)
+	return c.wait(ctx, false)
 }
 
 func (b *Broker) start(ctx context.Context, request *native.Request) (call, error) {
@@ -52,37 +32,21 @@ func (b *Broker) start(ctx context.Context, request *native.Request) (call, erro
 		return call{}, err
 	}
 	request.Broker = b.handle
-	inbox := b.takeInbox()
-	done := b.subscribers.track(ctx, request, inbox.put)
-	handle, failure := b.queue.Submit(request, done)
+	untrack := b.subscribers.track(ctx, request)
+	started, failure := b.slots.Start(request)
 	if failure != nil {
-		done(native.Result{}) // Ends the tracking.
-		b.queue.Resumed()
+		untrack()
 		return call{}, rejection(request, failure)
 	}
-	return call{handle, inbox}, nil
+	return call{started, untrack}, nil
 }
 
-// wait returns the result of the call, and cancels the call if ctx is done first. Call it only once.
-func (c call) wait(ctx context.Context) (native.Result, error) {
-	var result native.Result
-	if done := ctx.Done(); done == nil {
-		result = <-c.inbox.result
-	} else {
-		select {
-		case result = <-c.inbox.result:
-		case <-done:
-			c.handle.Cancel()
-			result = <-c.inbox.result
-		}
-	}
-	c.inbox.broker.queue.Resumed()
-	c.inbox.broker.inboxes.Put(c.inbox)
+// wait returns the result of the call, and cancels the call if ctx is done first. Call it only once. With enters, a
+// ticket arrives inside its block.
+func (c call) wait(ctx context.Context, enters bool) (native.Result, error) {
+	result := c.Wait(ctx, enters)
+	c.untrack()
 	switch {
-	case result.Ticket != 0 && ctx.Err() != nil:
-		// The grant overtook the cancellation.
-		result.Ticket.Abandon()
-		return native.Result{}, ctx.Err()
 	case result.Failure == nil:
 		return result, nil
 	case result.Failure.Status == statusCancelled && ctx.Err() != nil:
@@ -92,14 +56,18 @@ func (c call) wait(ctx context.Context) (native.Result, error) {
 	}
 }
 
-// rejection converts the failure of a request that did not start. The library reports a freed handle only as stale.
+// rejection converts the failure of a request that did not start. The library reports a freed client only as stale.
 func rejection(request *native.Request, failure *native.Failure) *Error {
-	switch {
-	case failure.Status != statusStaleHandle:
-		return newError(failure)
-	case request.Ticket != 0 || request.Call != 0:
-		return errFreed()
-	default:
+	if failure.Status == statusStaleHandle {
 		return &Error{Kind: ErrClosed, Key: request.Key, message: "client is closed"}
 	}
+	return newError(failure)
+}
+
+// asError converts the failure of an operation on a ticket, if there is one.
+func asError(failure *native.Failure) error {
+	if failure == nil {
+		return nil
+	}
+	return newError(failure)
 }

@@ -14,7 +14,7 @@ const (
 	pollsPerLease = 8
 )
 
-// ticketContext is the context of a ticket. Done and Err read the clock, because the monitor's result is late in a
+// ticketContext is the context of a ticket. Done and Err read the clock, because the library's event is late in a
 // paused or busy process. Value exposes the wrapped context, so such a check also cancels every derived context.
 type ticketContext holding
 
@@ -70,7 +70,7 @@ func (c *lossContext) current() context.Context {
 }
 
 // watchDone returns ctx.Done(), and polls for those who only watch that channel, such as derived contexts. In a busy
-// process, the monitor's result waits behind every runnable goroutine, whereas the function of a timer runs next.
+// process, the library's event waits behind every runnable goroutine, whereas the function of a timer runs next.
 func (h *holding) watchDone(ctx context.Context) <-chan struct{} {
 	if h.timer.Load() == nil && ctx.Err() == nil {
 		if timer := time.AfterFunc(firstPollDelay, h.poll); !h.timer.CompareAndSwap(nil, timer) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"os"
+	"sync"
 	"testing"
 	"time"
 
@@ -12,13 +13,20 @@ import (
 
 // stallReader blocks the client's reader until the test ends, as busy goroutines do for seconds.
 func stallReader(t *testing.T, b *Broker) {
-	stalled := make(chan struct{})
-	request := &native.Request{Op: native.OpWaitReady, Broker: b.handle, Duration: time.Minute}
-	if _, failure := b.queue.Submit(request, func(native.Result) { close(stalled); <-t.Context().Done() }); failure != nil {
-		t.Fatal(failure)
+	ticket, err := b.Acquire(t.Context(), t.Name()+"/stall", Lease(250*time.Second))
+	if err != nil {
+		t.Fatal(err)
 	}
+	stalled := make(chan struct{})
+	ticket.holding.ticket.Listen(listenerFunc(sync.OnceFunc(func() { close(stalled); <-t.Context().Done() })))
+	ticket.holding.ticket.Subscribe()
+	ticket.holding.ticket.RequestStop()
 	<-stalled
 }
+
+type listenerFunc func()
+
+func (f listenerFunc) Signal() { f() }
 
 func TestEveryContextReportsALossWithoutTheReader(t *testing.T) {
 	t.Parallel()

@@ -36,7 +36,8 @@ type KeyStatus struct {
 func (b *Broker) Campaign(
 	ctx context.Context, name, value string, lead func(context.Context, *Ticket) error, options ...AcquireOption,
 ) error {
-	return acquireAndRun(ctx, b, &native.Request{Op: native.OpCampaign, Key: name, Value: value}, lead, options)
+	_, err := acquireAndRun(ctx, b, &native.Request{Op: native.OpCampaign, Key: name, Value: value}, lead, options)
+	return err
 }
 
 // Status returns the leader, holders and waiters of any key. The read is linearizable.

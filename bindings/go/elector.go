@@ -59,6 +59,7 @@ func (b *Broker) Elector(
 	if result.Failure != nil {
 		return nil, rejection(request, result.Failure)
 	}
+	a.hasWork = true
 	e := &Elector{acquisition: a, handle: result.Elector, name: name, lead: lead}
 	runtime.AddCleanup(e, native.Elector.Free, e.handle)
 	return e, nil
@@ -165,11 +166,11 @@ func (e *Elector) start(ctx context.Context) error {
 func (e *Elector) campaign(ctx context.Context) {
 	defer close(e.done)
 	for ctx.Err() == nil {
-		result, err := e.acquisition.broker.run(ctx, &native.Request{Op: native.OpElectorNext, Elector: e.handle})
+		h, err := e.acquisition.run(ctx, &native.Request{Op: native.OpElectorNext, Elector: e.handle, Key: e.name})
 		failure, failed := errors.AsType[*Error](err)
 		switch {
-		case result.Ticket != 0:
-			e.call(func() { e.runTerm(newHolding(e.acquisition, result, e.name)) })
+		case h != nil:
+			e.call(func() { e.runTerm(h) })
 		case err == nil:
 			return
 		case e.OnRejected != nil && failed && !failure.Transient && failure.Kind != ErrClosed:
@@ -188,7 +189,6 @@ func (e *Elector) runTerm(h *holding) {
 		}
 		return nil
 	})
-	// Any other error means that the lease expired or the client closed before the block started.
 	if errors.Is(err, ErrLost) {
 		logger().Warn("leadership was lost during the term", "name", e.name, "error", err)
 	}

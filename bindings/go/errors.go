@@ -110,7 +110,7 @@ func (e *Error) Verify(ctx context.Context, timeout time.Duration) (*Ticket, err
 	}
 	defer runtime.KeepAlive(e.details)
 	a := e.acquisition
-	a.parent = context.Background()
+	a.parent, a.hasWork = context.Background(), false
 	return asTicket(a.run(ctx, &native.Request{Op: native.OpVerify, Details: e.details.handle, Duration: timeout}))
 }
 
@@ -172,8 +172,4 @@ func newError(f *native.Failure) *Error {
 
 func invalid(format string, arguments ...any) error {
 	return &Error{Kind: ErrInvalidInput, message: fmt.Sprintf(format, arguments...)}
-}
-
-func errFreed() *Error {
-	return &Error{Kind: ErrNotHeld, message: "the ticket was already released or detached"}
 }

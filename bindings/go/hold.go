@@ -1,6 +1,7 @@
 package ticketing
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -24,7 +25,8 @@ import (
 // Hold fails before it calls work with the errors of [Broker.Acquire], or with [ErrUnsupported] if the server does not
 // renew leases, unless [Keep] is within the lease.
 func (b *Broker) Hold(ctx context.Context, key string, work func(context.Context, *Ticket) error, options ...AcquireOption) error {
-	return acquireAndRun(ctx, b, &native.Request{Op: native.OpAcquire, Key: key, IsHold: true}, work, options)
+	_, err := acquireAndRun(ctx, b, &native.Request{Op: native.OpAcquire, Key: key, IsHold: true}, work, options)
+	return err
 }
 
 // TryHold is like [Broker.Hold], but the [Wait] defaults to 0. It reports whether work ran. If the lock is held, it
@@ -33,24 +35,16 @@ func (b *Broker) Hold(ctx context.Context, key string, work func(context.Context
 func (b *Broker) TryHold(
 	ctx context.Context, key string, work func(context.Context, *Ticket) error, options ...AcquireOption,
 ) (ran bool, err error) {
-	if work == nil {
-		return false, invalid("work is nil")
-	}
-	err = b.Hold(ctx, key, func(ctx context.Context, ticket *Ticket) error {
-		ran = true
-		return work(ctx, ticket)
-	}, append([]AcquireOption{Wait(0)}, options...)...)
-	if !ran && errors.Is(err, ErrTimeout) {
-		return false, nil
-	}
-	return ran, err
+	request := &native.Request{Op: native.OpAcquire, Mode: native.SkipIfHeld, Key: key, IsHold: true}
+	return acquireAndRun(ctx, b, request, work, append([]AcquireOption{Wait(0)}, options...))
 }
 
 // HoldAll is like [Broker.Hold] for 1 to 256 distinct keys. It acquires all of them or none, in an order that cannot
 // deadlock, and ignores duplicates. Free keys take one round trip together, and the [Wait] applies to the whole call.
 // The locks are exclusive, so [Shared] and [Limit] are invalid.
 func (b *Broker) HoldAll(ctx context.Context, keys []string, work func(context.Context, *Tickets) error, options ...AcquireOption) error {
-	return acquireAndRun(ctx, b, &native.Request{Op: native.OpAcquireAll, Keys: keys, IsHold: true}, work, options)
+	_, err := acquireAndRun(ctx, b, &native.Request{Op: native.OpAcquireAll, Keys: keys, IsHold: true}, work, options)
+	return err
 }
 
 // AsHold makes [Broker.Acquire], [Broker.TryAcquire], [Broker.AcquireAll] or [Broker.Enqueue] return an unscoped hold,
@@ -69,56 +63,49 @@ func AsHold() AcquireOption {
 	return func(a *acquisition) { a.isHold = true }
 }
 
+// acquireAndRun runs work in a block, and reports whether it did.
 func acquireAndRun[T Ticket | Tickets](
 	ctx context.Context, b *Broker, request *native.Request, work func(context.Context, *T) error, options []AcquireOption,
-) error {
+) (ran bool, err error) {
 	if work == nil {
-		return invalid("work is nil")
+		return false, invalid("work is nil")
 	}
-	h, err := b.acquire(ctx, ctx, request, options)
+	a, err := b.newAcquisition(ctx, request, options)
 	if err != nil {
-		return err
+		return false, err
 	}
-	return runBlock(h, work)
+	a.hasWork = true
+	h, err := a.run(ctx, request)
+	if h == nil {
+		return false, err
+	}
+	return true, runBlock(h, work)
 }
 
-// runBlock calls work, and ends the block however work exits.
+// runBlock calls work, and tells the library how it has ended. The claim has already entered the block.
 func runBlock[T Ticket | Tickets](h *holding, work func(context.Context, *T) error) (err error) {
-	// The ticket of a hold arrives inside its block.
-	if !h.isHold {
-		if err := h.Enter(); err != nil {
-			return err
-		}
-	}
-	h.inWork, h.hasWork = true, true
-	hasSucceeded := false
+	// This stands if work panics or exits its goroutine.
+	ending, outerSignal := native.EndFailed, error(nil)
 	defer func() {
-		if !hasSucceeded {
-			// The exit does not signal a goroutine that is in a block of its own.
-			h.RequestStop()
+		if ending != native.EndReturned {
+			// The end does not signal a goroutine that is in a block of its own.
+			h.stopWork()
 		}
-		exitErr := h.exit(true)
-		if exitErr == nil && err != nil {
-			exitErr = h.interruption()
-		}
-		err = blockOutcome(err, exitErr)
+		err = blockOutcome(err, cmp.Or(h.endWork(ending), outerSignal))
 	}()
-	err = work(h.Context(), &T{h})
-	hasSucceeded = err == nil
-	return err
-}
-
-// interruption returns the signal that has cancelled the context of failed work, or nil. It can be that of an
-// enclosing lock, which the library does not associate with this one.
-func (h *holding) interruption() error {
-	signal, ok := errors.AsType[*Error](context.Cause(h.ctx))
-	if !ok || signal.LossReason == "" {
-		return nil
+	if err = work((*ticketContext)(h), &T{h}); err == nil {
+		ending = native.EndReturned
+	} else if signal, ok := errors.AsType[*Error](context.Cause((*ticketContext)(h))); ok && signal.LossReason != "" {
+		if errors.Is(context.Cause(h.parent), signal) {
+			// The library does not associate an enclosing lock with this one. The signal of a close is ErrClosed,
+			// which from the acquire would mean that the work has not started.
+			notHeld := *signal
+			notHeld.Kind, outerSignal = ErrNotHeld, &notHeld
+		} else {
+			ending = native.EndCancelled
+		}
 	}
-	// The signal of a close is ErrClosed, which from the acquire means that the work has not started.
-	notHeld := *signal
-	notHeld.Kind = ErrNotHeld
-	return &notHeld
+	return err
 }
 
 // blockOutcome combines the errors of a block's function and of its exit.

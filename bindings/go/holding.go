@@ -2,6 +2,7 @@ package ticketing
 
 import (
 	"context"
+	"errors"
 	"runtime"
 	"slices"
 	"sync"
@@ -15,55 +16,62 @@ import (
 // on a nil receiver.
 type holding struct {
 	*acquisition
-	handle  native.Ticket
-	locks   []Grant // never empty; without Remaining
-	ctx     context.Context
-	cancel  context.CancelCauseFunc
-	watch   sync.Once
-	loss    atomic.Pointer[lossSignal] // created on first use
-	timer   atomic.Pointer[time.Timer] // see watchDone
-	ended   atomic.Bool
-	cleanup runtime.Cleanup
-	hasWork bool // whether runBlock passes ctx to a function; set before the ticket is shared
+	ticket    native.Ticket
+	locks     []Grant // never empty; without Remaining
+	claimedAt time.Time
+	ctx       context.Context
+	cancel    context.CancelCauseFunc
+	watch     sync.Once
+	loss      atomic.Pointer[lossSignal] // created on first use
+	timer     atomic.Pointer[time.Timer] // see watchDone
+	cleanup   runtime.Cleanup            // not set in a call that takes a function
 
-	signalWait, lossWait, keepWait native.Wait
+	isListening  atomic.Bool // whether the program has requested a signal, or the ticket has ended
+	isFromBubble atomic.Bool // whether it did so in a testing/synctest bubble that the reader is not in
 
-	mu         sync.Mutex // keeps the blocks in the library unchanged between the query and the exit
-	hasEntered bool       // whether Enter has succeeded
-	inWork     bool       // whether the function of runBlock is running
-	isFreed    bool       // whether a release or the last exit has freed the handle
-	outcome    error      // of that exit
+	mu       sync.Mutex // keeps the blocks in the library unchanged between the query and the end
+	inWork   bool       // whether the function of runBlock is running
+	isShared bool       // whether Enter was called. Until then, no block can overlap, which saves that query.
 }
 
 // leak identifies the locks of a ticket that was garbage-collected.
 type leak struct {
-	handle native.Ticket
-	count  int
+	ticket native.Ticket
+	key    string
 	isHold bool
 }
 
 func newHolding(a *acquisition, result native.Result, key string) *holding {
-	h := &holding{acquisition: a, handle: result.Ticket}
+	h := &holding{acquisition: a, ticket: result.Ticket, claimedAt: time.Now(), inWork: a.hasWork}
 	if key != "" {
 		result.First.Key = key
 		h.locks = []Grant{convertGrant(result.First)}
 	} else {
-		h.locks = convertGrants(h.handle.Grants(result.LockCount, false))
+		grants, _ := h.ticket.Grants(result.LockCount, false)
+		h.locks = convertGrants(grants)
 		for i := range h.locks {
 			h.locks[i].Remaining = 0
 		}
 	}
-	h.cleanup = runtime.AddCleanup(h, leak.collect, leak{h.handle, len(h.locks), a.isHold})
 	h.ctx, h.cancel = context.WithCancelCause(a.parent)
+	if a.hasWork {
+		h.listen(h.claimedAt)
+	} else {
+		h.cleanup = h.freeWhenUnreachable()
+	}
 	return h
+}
+
+func (h *holding) freeWhenUnreachable() runtime.Cleanup {
+	return runtime.AddCleanup(h, leak.collect, leak{h.ticket, h.locks[0].Key, h.isHold})
 }
 
 // collect does not release the locks, because work can still be running after its last use of the ticket.
 func (l leak) collect() {
-	defer l.handle.Collected()
+	defer l.ticket.Free()
 	// No time remains after a release, which closing the client also does.
-	if grants := l.handle.Grants(l.count, false); !l.isHold && grants != nil && grants[0].Remaining > 0 {
-		logger().Warn("ticket was garbage-collected without a release; its lease is left to expire; use Hold or AsHold", "key", grants[0].Key)
+	if !l.isHold && l.ticket.Remaining() > 0 {
+		logger().Warn("ticket was garbage-collected without a release; its lease is left to expire; use Hold or AsHold", "key", l.key)
 	}
 }
 
@@ -86,7 +94,7 @@ func (h *holding) Remaining() time.Duration {
 		return 0
 	}
 	defer runtime.KeepAlive(h)
-	return h.handle.Remaining()
+	return h.ticket.Remaining()
 }
 
 func (h *holding) Renew(ctx context.Context, lease time.Duration) error {
@@ -97,7 +105,7 @@ func (h *holding) Renew(ctx context.Context, lease time.Duration) error {
 		return err
 	}
 	defer runtime.KeepAlive(h)
-	_, err := h.broker.run(ctx, &native.Request{Op: native.OpRenew, Ticket: h.handle, Duration: lease})
+	_, err := h.broker.run(ctx, &native.Request{Op: native.OpRenew, Target: h.ticket.Name, Duration: lease})
 	return err
 }
 
@@ -108,7 +116,12 @@ func (h *holding) Keep(upTo time.Duration) error {
 	if err := checkUnit("upTo", upTo); err != nil {
 		return err
 	}
-	return h.monitor(&h.keepWait, &native.Request{Op: native.OpKeep, Duration: upTo})
+	if err := asError(h.ticket.Keep(upTo)); err != nil {
+		return err
+	}
+	// Until the time limit, this keeps h reachable, and therefore renewed.
+	h.subscribe()
+	return nil
 }
 
 func (h *holding) Release() error {
@@ -116,13 +129,8 @@ func (h *holding) Release() error {
 		return errNilTicket()
 	}
 	h.mu.Lock()
-	h.end()
-	if h.hasWork || h.hasEntered {
-		// The exit needs the handle, because the outcome of this release can be the only sign of a loss.
-		return h.unlockAndRun(native.OpReleaseInBlock)
-	}
-	h.markFreed()
-	return h.unlockAndRun(native.OpRelease)
+	_, err := h.unlockAndEnd(native.EndRelease, true)
+	return err
 }
 
 func (h *holding) Enter() error {
@@ -131,13 +139,11 @@ func (h *holding) Enter() error {
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	err := h.execute(native.OpEnter)
-	if err == nil {
-		h.hasEntered = true
-	} else if !h.isHold && !h.hasEntered {
-		// Outside a block, this failure ends the ticket.
-		h.end()
-		h.markFreed()
+	h.isShared = true
+	err := asError(h.ticket.Enter())
+	// Outside a block, this failure ends the ticket.
+	if err != nil && h.ticket.Scopes() == 0 {
+		h.cancelContexts()
 	}
 	return err
 }
@@ -146,63 +152,68 @@ func (h *holding) Exit() error {
 	if h == nil {
 		return errNilTicket()
 	}
-	return h.exit(false)
-}
-
-func (h *holding) exit(endsWork bool) error {
 	h.mu.Lock()
-	h.inWork = h.inWork && !endsWork
-	if h.hasEntered && h.handle.IsNested() {
-		return h.unlockAndRun(native.OpExit)
+	scopes := 0
+	if h.isShared || h.inWork {
+		scopes = h.ticket.Scopes()
 	}
-	defer h.mu.Unlock()
-	if h.inWork && !h.ended.Load() {
+	if h.inWork && scopes == 1 {
+		h.mu.Unlock()
 		return invalid("Exit has no matching Enter: a call that takes a function ends its own block")
 	}
-	// After a release within nested blocks, the first exit frees the handle, and the others repeat its outcome.
-	if !h.isFreed {
-		h.end()
-		h.markFreed()
-		_, h.outcome = h.broker.run(context.Background(), &native.Request{Op: native.OpExit, Ticket: h.handle})
-	}
-	return h.outcome
+	_, err := h.unlockAndEnd(native.EndReturned, scopes <= 1)
+	return err
 }
 
-func (h *holding) markFreed() {
-	h.isFreed = true
-	h.cleanup.Stop()
-}
-
-// unlockAndRun submits a release or an exit under h.mu, and waits for its result without it.
-func (h *holding) unlockAndRun(op native.Op) error {
-	c, err := h.broker.start(context.Background(), &native.Request{Op: op, Ticket: h.handle})
-	h.mu.Unlock()
-	if err == nil {
-		_, err = c.wait(context.Background())
+// endWork ends the block of runBlock.
+func (h *holding) endWork(ending native.Mode) error {
+	h.mu.Lock()
+	h.inWork = false
+	isFreed, err := h.unlockAndEnd(ending, !h.isShared || h.ticket.Scopes() <= 1)
+	if !isFreed {
+		// The program can still read the loss, or end a block of its own.
+		h.freeWhenUnreachable()
 	}
 	return err
+}
+
+// unlockAndEnd submits an end under h.mu, and waits for the library's outcome without it. isLast says whether it
+// ends the locks, and not only one of their blocks.
+func (h *holding) unlockAndEnd(ending native.Mode, isLast bool) (isFreed bool, err error) {
+	if isLast {
+		h.cancelContexts()
+	}
+	c, err := h.broker.start(context.Background(), &native.Request{Op: native.OpEnd, Mode: ending, Target: h.ticket.Name})
+	h.mu.Unlock()
+	if isLast {
+		// A LossContext that started after the first call has found the locks still held.
+		h.cancelLossContext()
+	}
+	if err != nil {
+		return false, err
+	}
+	result, err := c.wait(context.Background(), false)
+	if result.IsEnded {
+		h.cleanup.Stop()
+	}
+	runtime.KeepAlive(h)
+	return result.IsEnded, err
 }
 
 func (h *holding) detach() ([]Grant, error) {
 	if h == nil {
 		return nil, errNilTicket()
 	}
-	// The library rejects this too, but only after end would have cancelled the contexts.
-	if h.isHold && !h.ended.Load() {
-		return nil, invalid("cannot detach the ticket of a hold, which must report a loss: use Acquire without AsHold")
-	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.end()
-	// The exit of a block still needs the handle, to report a loss.
-	inBlock := h.isHold || h.hasEntered
-	if !inBlock {
-		h.markFreed()
+	grants, failure := h.ticket.Grants(len(h.locks), true)
+	if err := asError(failure); errors.Is(err, ErrInvalidInput) {
+		// The library's advice names Acquire, which in Go also returns a hold.
+		return nil, invalid("cannot detach the ticket of a hold, which must report a loss: use Acquire without AsHold")
+	} else if err != nil {
+		return nil, err
 	}
-	grants := h.handle.Grants(len(h.locks), !inBlock)
-	if grants == nil || inBlock && h.execute(native.OpDetachInBlock) != nil {
-		return nil, errFreed()
-	}
+	h.cancelContexts()
 	return convertGrants(grants), nil
 }
 
@@ -217,41 +228,11 @@ func (h *holding) grants() []Grant {
 	if h == nil {
 		return nil
 	}
-	if grants := h.handle.Grants(len(h.locks), false); grants != nil {
+	defer runtime.KeepAlive(h)
+	if grants, _ := h.ticket.Grants(len(h.locks), false); grants != nil {
 		return convertGrants(grants)
 	}
 	return slices.Clone(h.locks)
-}
-
-func (h *holding) execute(op native.Op) error {
-	request := native.Request{Op: op, Ticket: h.handle}
-	if failure := request.Execute().Failure; failure != nil {
-		return rejection(&request, failure)
-	}
-	return nil
-}
-
-// end cancels the contexts before the handle is freed.
-func (h *holding) end() {
-	if h.hasWork || h.isHold {
-		// The monitor's result may still be in flight.
-		h.pollSignals()
-	} else if h.ctx.Err() != nil {
-		// A loss after a stop request must stay visible without the handle.
-		h.pollLoss()
-	}
-	h.cancel(nil)
-	h.ended.Store(true)
-	if s := h.loss.Load(); s != nil {
-		s.cancel(nil)
-	}
-	if timer := h.timer.Load(); timer != nil {
-		timer.Stop()
-	}
-	// The contexts are cancelled, so the waits have nothing left to report.
-	for _, wait := range []*native.Wait{&h.signalWait, &h.lossWait, &h.keepWait} {
-		h.broker.queue.Withdraw(wait)
-	}
 }
 
 func errNilTicket() error {

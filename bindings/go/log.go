@@ -36,7 +36,7 @@ func (f *logForwarder) retain() (err error) {
 	if f.clients == 0 {
 		forward := func(level slog.Level, message string) { logger().Log(context.Background(), level, message) }
 		// The queue can outlive this client.
-		outsideBubble(func() { f.queue, err = native.OpenQueue(forward) })
+		outsideBubble(func() { f.queue, err = native.OpenLog(forward) })
 		if err != nil {
 			return err
 		}

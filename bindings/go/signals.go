@@ -3,8 +3,7 @@ package ticketing
 import (
 	"context"
 	"sync"
-
-	"github.com/ticketing-lock/ticketing/bindings/go/internal/native"
+	"time"
 )
 
 // lossSignal is the state of [Ticket.LossContext].
@@ -18,18 +17,8 @@ func (h *holding) Context() context.Context {
 	if h == nil {
 		return nilTicketContext()
 	}
-	// Monitoring costs a request, which a ticket outside a block rarely needs.
-	h.watch.Do(func() {
-		// The wait of Keep reports the same signals.
-		if !h.keepWait.IsSubmitted() {
-			if err := h.monitor(&h.signalWait, &native.Request{Op: native.OpWaitLost}); err != nil {
-				h.pollLoss()
-				h.cancel(err)
-			}
-		}
-		// The monitor reports an earlier signal only asynchronously.
-		h.pollSignals()
-	})
+	// A ticket outside a block rarely needs its signals.
+	h.watch.Do(h.subscribe)
 	return (*ticketContext)(h)
 }
 
@@ -37,8 +26,14 @@ func (h *holding) LossContext() context.Context {
 	if h == nil {
 		return nilTicketContext()
 	}
-	// This fails only after a release or a close, which end and pollLoss report.
-	h.lossSignal().watch.Do(func() { _ = h.monitor(&h.lossWait, &native.Request{Op: native.OpWaitLossOnly}) })
+	s := h.lossSignal()
+	s.watch.Do(func() {
+		h.subscribe()
+		hasEnded := h.Remaining() == 0
+		if h.pollLoss(); hasEnded {
+			s.cancel(nil)
+		}
+	})
 	h.pollLoss()
 	return (*lossContext)(h)
 }
@@ -47,52 +42,87 @@ func (h *holding) RequestStop() {
 	if h == nil {
 		return
 	}
-	// An earlier signal stays the cause.
+	h.stopWork()
+	h.ticket.RequestStop()
+}
+
+// stopWork cancels the ticket's context. An earlier signal stays the cause.
+func (h *holding) stopWork() {
 	h.pollSignals()
 	h.cancel(nil)
-	// This completes the monitor, after which only a running function is certain to keep h reachable.
-	if h.hasWork {
-		h.handle.RequestStop()
+}
+
+// subscribe makes the reader deliver the ticket's signals. Until a loss or the end, that keeps h reachable.
+func (h *holding) subscribe() {
+	// The claim has subscribed a block.
+	if h.listen(time.Now()) && !h.isHold && !h.hasWork {
+		h.ticket.Subscribe()
 	}
 }
 
-// monitor submits a request that completes with the loss or the release. Until then, the queue keeps h reachable.
-func (h *holding) monitor(wait *native.Wait, request *native.Request) error {
-	request.Ticket = h.handle
-	// A reader outside a bubble must not close its channels. The timer of watchDone does that instead.
-	canCancel := h.broker.isBubbled || !inBubble()
-	failure := h.broker.queue.SubmitWait(wait, request, func(result native.Result) {
-		if result.Failure != nil && canCancel {
-			// First, so that code that wakes on h.ctx cannot mistake a loss for a stop request.
-			h.pollLoss()
-			h.cancel(newError(result.Failure))
-		}
-	})
-	if failure != nil {
-		return rejection(request, failure)
+// listen sets the listener, and reports whether this is the first call.
+func (h *holding) listen(now time.Time) (isFirst bool) {
+	if isBubbleTime(now) && !h.broker.isBubbled {
+		h.isFromBubble.Store(true)
 	}
-	return nil
+	if h.isListening.Swap(true) {
+		return false
+	}
+	h.ticket.Listen(h)
+	return true
+}
+
+// Signal is called on the reader when the ticket may have a stop request or a loss.
+func (h *holding) Signal() {
+	// First, so that the poll cannot miss a loss for which this removes the listener.
+	isLost := h.ticket.Signal(true) != nil
+	// A reader outside a bubble must not close its channels. The timer of watchDone does that instead.
+	if !h.isFromBubble.Load() {
+		h.pollSignals()
+	}
+	if isLost {
+		h.ticket.Listen(nil)
+	}
 }
 
 // pollSignals is like pollLoss, but also reports a stop request.
 func (h *holding) pollSignals() {
-	if !h.handle.ShouldStop() {
-		return
-	}
-	h.pollLoss()
-	request := native.Request{Op: native.OpIsLost, Ticket: h.handle}
-	if failure := request.Execute().Failure; failure != nil && failure.Status == statusLost {
-		h.cancel(newError(failure))
+	if signal := h.ticket.Signal(false); signal != nil {
+		// First, so that code that wakes on h.ctx cannot mistake a loss for a stop request.
+		h.pollLoss()
+		h.cancel(newError(signal))
 	}
 }
 
 // pollLoss cancels both contexts if the lock is lost. It reads the clock, so it is correct after a process pause.
 func (h *holding) pollLoss() {
-	request := native.Request{Op: native.OpLossOnly, Ticket: h.handle}
-	if failure := request.Execute().Failure; failure != nil && failure.Status == statusLost {
-		err := newError(failure)
+	if loss := h.ticket.Signal(true); loss != nil {
+		err := newError(loss)
 		h.lossSignal().cancel(err)
 		h.cancel(err)
+	}
+}
+
+// cancelContexts precedes a release, so that the work is signalled before another client can hold the lock.
+func (h *holding) cancelContexts() {
+	// A signal that is still undelivered must become the cause. A function that has run briefly saves this check: its
+	// lease cannot have expired, and any other signal is racing its return. The wall clock also counts a suspend.
+	isBrief := h.hasWork && time.Now().Round(0).Sub(h.claimedAt) < firstPollDelay && !h.isFromBubble.Load()
+	// Once this is set, no later call can add a listener, which would keep h reachable forever.
+	if wasListening := h.isListening.Swap(true); !isBrief && (h.isHold || wasListening) {
+		h.pollSignals()
+	}
+	h.cancel(nil)
+	h.cancelLossContext()
+	if timer := h.timer.Load(); timer != nil {
+		timer.Stop()
+	}
+	h.ticket.Listen(nil)
+}
+
+func (h *holding) cancelLossContext() {
+	if s := h.loss.Load(); s != nil {
+		s.cancel(nil)
 	}
 }
 
@@ -102,11 +132,7 @@ func (h *holding) lossSignal() *lossSignal {
 		s.ctx, s.cancel = context.WithCancelCause(context.WithoutCancel(h.parent))
 		h.loss.CompareAndSwap(nil, s)
 	}
-	s := h.loss.Load()
-	if h.ended.Load() {
-		s.cancel(nil)
-	}
-	return s
+	return h.loss.Load()
 }
 
 func nilTicketContext() context.Context {

@@ -8,10 +8,9 @@ import (
 
 // inBubble reports whether the caller runs in a testing/synctest bubble, whose fake clock has no monotonic reading.
 // Using a bubble's channel or timer from outside is a fatal error.
-func inBubble() bool {
-	now := time.Now()
-	return now == now.Round(0)
-}
+func inBubble() bool { return isBubbleTime(time.Now()) }
+
+func isBubbleTime(now time.Time) bool { return now == now.Round(0) }
 
 // outsideBubble calls function so that the channels and goroutines that it creates belong to no bubble.
 func outsideBubble(function func()) {
@@ -26,4 +25,10 @@ func outsideBubble(function func()) {
 	for pending.Load() != nil {
 		runtime.GC()
 	}
+}
+
+// newChannel creates the channel of a slot, which the reader and later callers also use.
+func newChannel() (channel chan bool) {
+	outsideBubble(func() { channel = make(chan bool, 1) })
+	return channel
 }

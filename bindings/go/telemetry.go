@@ -100,19 +100,18 @@ func (l *subscriberList) set(s *subscriber, isMember bool) {
 	l.list.Store(&list)
 }
 
-// track stores ctx for the event of an acquire, and wraps the completion callback.
-func (l *subscriberList) track(ctx context.Context, request *native.Request, done func(native.Result)) func(native.Result) {
+// track stores ctx for the event of an acquire. Call the result once the call has completed.
+func (l *subscriberList) track(ctx context.Context, request *native.Request) (untrack func()) {
 	subscribers := l.get()
 	if len(subscribers) == 0 || !request.Op.Acquires() {
-		return done
+		return func() {}
 	}
 	id := strconv.FormatUint(l.lastCall.Add(1), 10)
 	request.Context = id
 	for _, s := range subscribers {
 		s.started(id, context.WithoutCancel(ctx))
 	}
-	return func(result native.Result) {
-		done(result)
+	return func() {
 		for _, s := range subscribers {
 			s.completed(id)
 		}

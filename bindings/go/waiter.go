@@ -12,7 +12,7 @@ import (
 // Waiter is a pending acquire. See [Broker.Enqueue].
 type Waiter struct {
 	broker *Broker
-	call   native.Call
+	call   native.Name
 	done   chan struct{}
 	claim  func() (*Ticket, error)
 }
@@ -37,7 +37,7 @@ func (b *Broker) Enqueue(ctx context.Context, key string, options ...AcquireOpti
 	if err != nil {
 		return nil, err
 	}
-	w := &Waiter{broker: b, call: c.handle, done: make(chan struct{})}
+	w := &Waiter{broker: b, call: c.Name, done: make(chan struct{})}
 	go func() {
 		defer close(w.done)
 		result, err := a.receive(ctx, c)
@@ -56,6 +56,11 @@ func (b *Broker) Enqueue(ctx context.Context, key string, options ...AcquireOpti
 			cleanup.Stop()
 			if !take() {
 				return nil, ctx.Err()
+			}
+			// The lease has been running since the claim.
+			if err := asError(result.Ticket.Check()); err != nil {
+				result.Ticket.Abandon()
+				return nil, err
 			}
 			return asTicket(a.deliver(result, key))
 		})
@@ -92,17 +97,17 @@ func (w *Waiter) Position(ctx context.Context) (Position, error) {
 // SetLimit changes the [Limit] of a waiting shared acquire to n (2 to 65,535), and returns its unchanged
 // [Waiter.Position]. An increase takes effect once the holders with a lower limit have left.
 func (w *Waiter) SetLimit(ctx context.Context, n int) (Position, error) {
-	return w.query(ctx, &native.Request{Op: native.OpSetLimit, Limit: n})
+	return w.query(ctx, &native.Request{Op: native.OpPlace, Mode: native.SetLimit, Limit: n})
 }
 
 func (w *Waiter) query(ctx context.Context, request *native.Request) (Position, error) {
 	if err := w.check(); err != nil {
 		return Position{}, err
 	}
-	request.Call = w.call
+	request.Target = w.call
 	result, err := w.broker.run(ctx, request)
 	if errors.Is(err, ErrNotHeld) {
-		// The call has completed, which freed its handle.
+		// The acquire has completed.
 		return Position{}, nil
 	}
 	return Position{Place: result.Place, Waiters: result.Waiters}, err

@@ -30,7 +30,7 @@
 /* An empty request. Set operation and the fields that it reads. */
 #define TICKETING_REQUEST_INIT \
     { sizeof(ticketing_request), 0, 0, { 0 }, { 0 }, { 0 }, { 0 }, NULL, 0, NULL, NULL, 0, NULL, NULL, \
-      NULL, 0, 0, 0.0, NULL, 0, NULL, 0, { 0 }, NULL, 0, { 0 } }
+      NULL, 0, 0, 0.0, NULL, 0, NULL, 0, { 0 }, NULL, 0, { 0 }, { 0 }, 0, 0, NULL }
 
 /* Initializer for a ticketing_record output. */
 #define TICKETING_RECORD_INIT { sizeof(ticketing_record), NULL, NULL, NULL, NULL, NULL, 0, 0, 0.0, 0 }
@@ -38,4 +38,4 @@
 /* Initializer for a ticketing_event output. */
 #define TICKETING_EVENT_INIT \
     { sizeof(ticketing_event), 0, 0, 0, { 0 }, { 0 }, { 0 }, 0, 0, 0, { 0 }, 0, 0, 0, 0, 0, 0, 0, \
-      { 0 }, 0, { 0 } }
+      { 0 }, 0, { 0 }, { 0 }, 0, 0.0, 0 }

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use ticketing::ConnectionStatus;
 use ticketing::bridge::Client;
 
-use crate::dispatch::check_may_block;
+use crate::callback::check_may_block;
 use crate::failure::guarded;
 use crate::handles::{BROKERS, BrokerHandle};
 use crate::options::{BrokerOptions, TICKETING_ABI_VERSION};

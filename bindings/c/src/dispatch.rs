@@ -1,11 +1,11 @@
 //! Runs a request on the calling thread, or with a callback.
 
-use std::cell::Cell;
 use std::ffi::{c_int, c_void};
 use std::sync::Arc;
 
-use ticketing::bridge::{Call, catch_panic, fork_generation};
+use ticketing::bridge::Call;
 
+use crate::callback::{check_may_block, run_callback};
 use crate::cancellation::ignore_cancellation;
 use crate::event::Event;
 use crate::failure::{Failure, caught, guarded};
@@ -13,7 +13,7 @@ use crate::handles::{CALLS, CallHandle, CallSlot, TicketHandle};
 use crate::raw::Out;
 use crate::request::Request;
 use crate::sized::Structs;
-use crate::status::{TICKETING_OK, TICKETING_WOULD_DEADLOCK};
+use crate::status::TICKETING_OK;
 
 /// Completion callback. Invoked exactly once if the call was started with TICKETING_OK, even after
 /// a close or cancel, and never otherwise.
@@ -29,21 +29,6 @@ use crate::status::{TICKETING_OK, TICKETING_WOULD_DEADLOCK};
 /// otherwise. The callback takes ownership of it.
 pub type Done =
     Option<unsafe extern "C-unwind" fn(user_data: *mut c_void, status: c_int, ticket: TicketHandle)>;
-
-thread_local! {
-    /// The fork generation in which this thread is running a callback. A child that was forked from a
-    /// callback has no connections that it could stall.
-    static CALLBACK: Cell<Option<u64>> = const { Cell::new(None) };
-}
-
-/// Fails in a callback, where blocking would stall every connection of its client.
-pub(crate) fn check_may_block() -> Result<(), Failure> {
-    if CALLBACK.get() == Some(fork_generation()) {
-        let message = "cannot block in a callback; use a *_start function, or block on another thread";
-        return Err(Failure::new(TICKETING_WOULD_DEADLOCK, message));
-    }
-    Ok(())
-}
 
 impl Request {
     /// Runs the request on the calling thread.
@@ -95,11 +80,7 @@ impl Request {
                     Ok(event) => (TICKETING_OK, event),
                     Err(failure) => (failure.record(), Event::default()),
                 };
-                let outer = CALLBACK.replace(Some(fork_generation()));
-                // This does not catch foreign exceptions, which abort the process.
-                let _ =
-                    catch_panic(|| done(std::ptr::with_exposed_provenance_mut(user_data), status, &event));
-                CALLBACK.set(outer);
+                run_callback(|| done(std::ptr::with_exposed_provenance_mut(user_data), status, &event));
             };
             request.submit_with(created, callback).map_err(|error| {
                 drop(CALLS.take(id));
@@ -120,7 +101,7 @@ pub unsafe extern "C" fn ticketing_execute(request: *const Request, event: *mut 
         let outcome = caught(|| {
             let request = Structs::new(request, "request")?.read(0)?;
             tag = request.tag;
-            request.run()
+            request.run_in_slots()?.map_or_else(|| request.run(), Ok)
         });
         let failure = outcome.as_ref().err().cloned();
         out.write(0, &Event { tag, ..outcome.unwrap_or_else(Event::failed) });

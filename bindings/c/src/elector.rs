@@ -8,8 +8,8 @@ use std::{ptr, thread};
 
 use ticketing::bridge::seconds;
 
+use crate::callback::check_may_block;
 use crate::cancellation::ignore_cancellation;
-use crate::dispatch::check_may_block;
 use crate::event::Event;
 use crate::failure::{Failure, caught, guarded};
 use crate::handles::{BrokerHandle, ELECTORS, Elector, ElectorHandle, TicketHandle};

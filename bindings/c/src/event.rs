@@ -3,16 +3,29 @@
 use std::ffi::{c_char, c_int};
 use std::mem;
 
-use ticketing::bridge::{ErrorInfo, Output};
+use ticketing::bridge::{ErrorInfo, Handle, Output};
 use ticketing::{Domain, Share};
 use ticketing_protocol::limits::MAX_KEY_AND_VALUE_BYTES;
 
 use crate::failure::Failure;
-use crate::handles::{BrokerHandle, DETAILS, DetailsHandle, ElectorHandle, TICKETS, TicketHandle};
+use crate::handles::{
+    BrokerHandle, DETAILS, DetailsHandle, ElectorHandle, SlotsHandle, TICKETS, TicketHandle,
+};
 use crate::raw::char_array;
 use crate::sized::Extensible;
 use crate::status::{TICKETING_LOST, TICKETING_NOT_ACQUIRED};
 use crate::warnings;
+
+/// In a queue: the call with this tag has a result to claim.
+pub const TICKETING_EVENT_COMPLETED: c_int = 1;
+/// In a queue: the TICKETING_OP_SLOT_END with this tag has succeeded, and has freed its ticket.
+pub const TICKETING_EVENT_ENDED: c_int = 2;
+/// In a queue: the ticket with this name may have a signal, so check it.
+pub const TICKETING_EVENT_SIGNAL: c_int = 3;
+/// From a claim: the grant was late and is being renewed. The call completes once more.
+pub const TICKETING_EVENT_PENDING: c_int = 4;
+/// From a claim: the key is held; see TICKETING_SKIP_IF_HELD.
+pub const TICKETING_EVENT_SKIPPED: c_int = 5;
 
 /// The outcome of a request, or a log record. Initialize with TICKETING_EVENT_INIT. The receiver
 /// owns the handles in it. Fields that do not apply are zero.
@@ -61,10 +74,20 @@ pub struct Event {
     pub value_len: usize,
     /// The elector from TICKETING_OP_ELECTOR_OPEN.
     pub elector: ElectorHandle,
+    /// The slots from TICKETING_OP_SLOTS_OPEN.
+    pub slots: SlotsHandle,
+    /// A TICKETING_EVENT_ constant for the events of slots, and otherwise 0.
+    pub kind: c_int,
+    /// From TICKETING_OP_SLOT_INFO: a lower bound on the shortest remaining lease, in seconds.
+    pub remaining: f64,
+    /// From TICKETING_OP_SLOT_INFO: the number of running blocks.
+    pub scopes: usize,
 }
 
 // SAFETY: `repr(C)`, the size is the first field, and every bit pattern is valid.
-unsafe impl Extensible for Event {}
+unsafe impl Extensible for Event {
+    const FIRST_SIZE: usize = mem::offset_of!(Self, slots);
+}
 
 impl Default for Event {
     fn default() -> Self {
@@ -84,11 +107,7 @@ impl Event {
                     warnings::enable();
                     handle.enter()?;
                 }
-                let first = handle.first();
-                (event.token, event.owner) = (first.token, first.owner);
-                (event.generation, event.slot, event.share_limit) = share_fields(first.token, first.share);
-                (event.has_domain, event.domain) = domain_fields(handle.domain());
-                event.lock_count = handle.locks().len().try_into().unwrap_or(u32::MAX);
+                event = Self::of_grant(&handle);
                 event.ticket.id = TICKETS.insert(handle);
             }
             Output::Position(position) => (event.place, event.waiters) = (position.place, position.waiters),
@@ -110,6 +129,16 @@ impl Event {
             Output::Done | _ => {}
         }
         Ok(event)
+    }
+
+    /// Describes the locks of a ticket.
+    pub(crate) fn of_grant(handle: &Handle) -> Self {
+        let (mut event, first) = (Self::default(), handle.first());
+        (event.token, event.owner) = (first.token, first.owner);
+        (event.generation, event.slot, event.share_limit) = share_fields(first.token, first.share);
+        (event.has_domain, event.domain) = domain_fields(handle.domain());
+        event.lock_count = handle.locks().len().try_into().unwrap_or(u32::MAX);
+        event
     }
 
     /// Converts the state of a monitor.

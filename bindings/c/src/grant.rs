@@ -97,6 +97,15 @@ unsafe fn write_all(
 ) -> Result<(), Failure> {
     let (count, grants) = (Out::new(count, "count")?, TICKETS.get(ticket.id)?.to_grants());
     count.set(grants.len());
+    write_grants(&grants, to, room)
+}
+
+/// Fills an array of `room` elements.
+pub(crate) unsafe fn write_grants(
+    grants: &[PortableGrant],
+    to: *mut Grant,
+    room: usize,
+) -> Result<(), Failure> {
     if room < grants.len() {
         let message = format!("grants is too small: capacity {room}, need {}", grants.len());
         return Err(Failure::new(TICKETING_BUFFER_TOO_SMALL, message));

@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::ffi::c_int;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread::ThreadId;
 
-use ticketing::bridge::{self, Call, Client, ErrorInfo, Handle, Table, fork_generation};
+use ticketing::bridge::{self, Call, Client, ErrorInfo, Handle, Slots, Table, fork_generation};
 
 use crate::failure::{Failure, guarded};
-use crate::status::{TICKETING_BUSY, TICKETING_FORKED, TICKETING_STALE_HANDLE};
+use crate::status::{TICKETING_FORKED, TICKETING_STALE_HANDLE};
 
 /// A client, with its connections and I/O thread.
 #[repr(C)]
@@ -59,6 +60,14 @@ pub struct QueueHandle {
     pub id: u64,
 }
 
+/// The calls and tickets of a language binding.
+#[repr(C)]
+#[derive(Clone, Copy, Default)]
+pub struct SlotsHandle {
+    /// 0 is the null handle.
+    pub id: u64,
+}
+
 /// A candidate that campaigns until it is stopped.
 #[repr(C)]
 #[derive(Clone, Copy, Default)]
@@ -72,6 +81,7 @@ pub(crate) static BROKERS: Registry<Client> =
 pub(crate) static TICKETS: Registry<Handle> = Registry::new("ticket");
 pub(crate) static ELECTORS: Registry<Arc<Elector>> = Registry::new("elector");
 pub(crate) static QUEUES: Registry<Arc<Queue>> = Registry::new("queue");
+pub(crate) static SLOTS: Registry<Slots> = Registry::new("slots");
 /// A call is registered before it is submitted, because it may complete immediately.
 pub(crate) static CALLS: Registry<Arc<CallSlot>> = Registry::new("call");
 /// Also the uncertain acquires.
@@ -109,31 +119,30 @@ impl Elector {
 }
 
 pub(crate) struct Queue {
-    /// Its tags are call IDs.
+    /// Its tags are call IDs, or the names of its slots.
     pub(crate) events: bridge::Queue,
+    has_slots: AtomicBool,
     /// The caller's tag of each undelivered call, by call ID.
     tags: Mutex<BTreeMap<u64, u64>>,
 }
 
 impl Queue {
     pub(crate) fn new(events: bridge::Queue) -> Self {
-        Self { events, tags: Mutex::default() }
+        Self { events, has_slots: AtomicBool::new(false), tags: Mutex::default() }
     }
 
     pub(crate) fn tags(&self) -> MutexGuard<'_, BTreeMap<u64, u64>> {
         self.tags.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(crate) fn withdraw(&self, call: CallHandle) -> Result<(), Failure> {
-        if !self.tags().contains_key(&call.id) {
-            return Err(CALLS.missing(call.id));
-        }
-        if !call.get()?.withdraw() {
-            return Err(Failure::new(TICKETING_BUSY, "the call cannot be withdrawn; its event follows"));
-        }
-        self.tags().remove(&call.id);
-        drop(CALLS.take(call.id));
-        Ok(())
+    /// Dedicates the queue to new slots.
+    pub(crate) fn open_slots(&self) -> Slots {
+        self.has_slots.store(true, Ordering::Relaxed);
+        Slots::new(&self.events)
+    }
+
+    pub(crate) fn has_slots(&self) -> bool {
+        self.has_slots.load(Ordering::Relaxed)
     }
 }
 

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use ticketing::bridge::{self, Call, Level, Output, seconds};
 
-use crate::dispatch::check_may_block;
-use crate::event::Event;
+use crate::callback::check_may_block;
+use crate::event::{Event, TICKETING_EVENT_COMPLETED, TICKETING_EVENT_ENDED, TICKETING_EVENT_SIGNAL};
 use crate::failure::{Failure, caught, guarded};
 use crate::handles::{CALLS, CallHandle, CallSlot, DETAILS, DetailsHandle, QUEUES, Queue, QueueHandle};
 use crate::raw::Out;
@@ -31,7 +31,13 @@ const LEVELS: [(c_int, Level); 4] = [
 impl Queue {
     /// Returns `None` for a call that a concurrent `ticketing_queue_free` has cancelled, or that continues.
     fn convert(&self, event: bridge::Event) -> Option<Event> {
+        let of_slot = |tag, kind| Some(Event { tag, kind, ..Event::default() });
         match event {
+            bridge::Event::Completed { tag, .. } if self.has_slots() => {
+                of_slot(tag, TICKETING_EVENT_COMPLETED)
+            }
+            bridge::Event::Ended { tag } => of_slot(tag, TICKETING_EVENT_ENDED),
+            bridge::Event::Signal { tag } => of_slot(tag, TICKETING_EVENT_SIGNAL),
             bridge::Event::Completed { tag: id, call } => {
                 let tag = *self.tags().get(&id)?;
                 let output = caught(|| Ok(call.claim()?));
@@ -46,7 +52,7 @@ impl Queue {
                 let (log_level, _) = LEVELS.into_iter().find(|&(_, known)| known == level)?;
                 Some(Event { log_level, ..Event::failed(Failure::new(TICKETING_OK, message)) })
             }
-            bridge::Event::Signal { .. } | _ => None,
+            _ => None,
         }
     }
 }
@@ -110,6 +116,9 @@ pub unsafe extern "C" fn ticketing_submit(
     let (call_out, details_out) = (Out::optional(call), Out::optional(details));
     let submit = || {
         let (queue, request) = (QUEUES.get(queue.id)?, Structs::new(request, "request")?.read(0)?);
+        if queue.has_slots() || request.slots.id != 0 {
+            return Err(Failure::invalid("a call in a slot starts with ticketing_execute"));
+        }
         let (prepared, slot) = (request.prepare()?, Arc::new(CallSlot::default()));
         let id = CALLS.insert(Arc::clone(&slot));
         queue.tags().insert(id, request.tag);

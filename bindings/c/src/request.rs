@@ -7,9 +7,10 @@ use ticketing::bridge::{self, Client, Ending, ErrorInfo, Handle};
 
 use crate::event::Event;
 use crate::failure::Failure;
+use crate::grant::Grant;
 use crate::handles::{
-    BROKERS, BrokerHandle, CallHandle, DETAILS, DetailsHandle, ELECTORS, Elector, ElectorHandle, QUEUES,
-    QueueHandle, TICKETS, TicketHandle,
+    BROKERS, BrokerHandle, CallHandle, DETAILS, DetailsHandle, ELECTORS, Elector, ElectorHandle, QueueHandle,
+    SlotsHandle, TICKETS, TicketHandle,
 };
 use crate::options::{AcquireOptions, BrokerOptions, CampaignOptions};
 use crate::raw::{self, MAX_BYTES};
@@ -71,21 +72,10 @@ pub const TICKETING_OP_ELECTOR_START: c_int = 25;
 /// or TICKETING_OK without a ticket once the elector is stopped. After an error, submit it again: the
 /// library logs the error and backs off.
 pub const TICKETING_OP_ELECTOR_NEXT: c_int = 26;
-/// Withdraws a submitted TICKETING_OP_KEEP, TICKETING_OP_WAIT_LOST or TICKETING_OP_WAIT_LOSS_ONLY, with
-/// queue and call, which saves a wake-up at the end of a short block. Auto-renewal continues. No event
-/// follows TICKETING_OK. With TICKETING_BUSY, the call is unaffected, because its signal may be near.
-/// Only for ticketing_execute.
-pub const TICKETING_OP_WITHDRAW: c_int = 27;
-/// Like TICKETING_OP_RELEASE, for a block that continues. The handle stays valid until the block's
-/// exit, which repeats any loss that this release has revealed.
-pub const TICKETING_OP_RELEASE_IN_BLOCK: c_int = 28;
 /// Frees a ticket that a garbage collector has reclaimed. Its work may still be running, so the lock is
 /// not released: a hold stays renewed, and any other lease expires. A close treats the lock as before.
 /// Only for ticketing_execute.
 pub const TICKETING_OP_COLLECTED: c_int = 30;
-/// Like ticketing_ticket_detach, for a block that continues. Read the grants first. The handle stays
-/// valid until the block's exit, which reports any loss before this call. Only for ticketing_execute.
-pub const TICKETING_OP_DETACH_IN_BLOCK: c_int = 31;
 
 const MAX_CONTEXT_BYTES: usize = 4096;
 
@@ -129,10 +119,17 @@ pub struct Request {
     pub context: *const c_char,
     pub context_len: usize,
     pub queue: QueueHandle,
+    /// The remaining fields are for language bindings; see TICKETING_OP_SLOTS_OPEN.
+    pub slots: SlotsHandle,
+    pub target: u64,
+    pub mode: c_int,
+    pub grants: *mut Grant,
 }
 
 // SAFETY: `repr(C)`, the size is the first field, and every bit pattern is valid.
-unsafe impl Extensible for Request {}
+unsafe impl Extensible for Request {
+    const FIRST_SIZE: usize = std::mem::offset_of!(Self, slots);
+}
 
 impl Request {
     pub(crate) fn new(operation: c_int) -> Self {
@@ -169,7 +166,6 @@ impl Request {
             }
             TICKETING_OP_RELEASE => TICKETS.take(ticket.id)?.release(),
             TICKETING_OP_RELEASE_TOKEN => client()?.release(key()?, self.token),
-            TICKETING_OP_RELEASE_IN_BLOCK => TICKETS.get(ticket.id)?.release(),
             TICKETING_OP_EXIT => {
                 let handle = TICKETS.get(ticket.id)?;
                 let exit = handle.end(Ending::Returned);
@@ -225,9 +221,7 @@ impl Request {
                 event.elector.id = ELECTORS.insert(Arc::new(Elector::new(core)));
             }
             TICKETING_OP_ELECTOR_START => ELECTORS.get(self.elector.id)?.core.start()?,
-            TICKETING_OP_WITHDRAW => QUEUES.get(self.queue.id)?.withdraw(self.call)?,
             TICKETING_OP_COLLECTED => drop(TICKETS.take(self.ticket.id)?),
-            TICKETING_OP_DETACH_IN_BLOCK => drop(self.ticket.with(Handle::take_grants)?),
             TICKETING_OP_CHECK => self.ticket.with(Handle::check).inspect_err(free)?,
             TICKETING_OP_ENTER => {
                 // The loss of a running block is logged.

@@ -4,7 +4,8 @@ use std::ffi::{c_int, c_void};
 
 use ticketing::bridge::seconds;
 
-use crate::dispatch::{Done, check_may_block};
+use crate::callback::check_may_block;
+use crate::dispatch::Done;
 use crate::event::Event;
 use crate::failure::{Failure, caught, guarded};
 use crate::handles::{CallHandle, TICKETS, TicketHandle};

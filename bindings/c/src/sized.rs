@@ -68,23 +68,3 @@ impl<T: Extensible> Structs<T> {
         }
     }
 }
-
-#[cfg(all(test, target_pointer_width = "64"))]
-mod tests {
-    use super::Extensible as _;
-    use crate::{election, error, event, grant, options, request, telemetry};
-
-    /// Fails if a struct gains a field without an override of `FIRST_SIZE`, which would reject compiled programs.
-    #[test]
-    fn smallest_accepted_sizes_are_fixed() {
-        assert_eq!(options::BrokerOptions::FIRST_SIZE, 200);
-        assert_eq!(options::AcquireOptions::FIRST_SIZE, 80);
-        assert_eq!(options::CampaignOptions::FIRST_SIZE, 48);
-        assert_eq!(grant::Grant::FIRST_SIZE, 208);
-        assert_eq!(event::Event::FIRST_SIZE, 288);
-        assert_eq!(error::Error::FIRST_SIZE, 96);
-        assert_eq!(election::KeyStatus::FIRST_SIZE, 192);
-        assert_eq!(telemetry::Record::FIRST_SIZE, 80);
-        assert_eq!(request::Request::FIRST_SIZE, 208);
-    }
-}

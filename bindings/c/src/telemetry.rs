@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use ticketing::bridge::{self, seconds};
 
-use crate::dispatch::check_may_block;
+use crate::callback::check_may_block;
 use crate::failure::{Failure, c_string, guarded};
 use crate::handles::{BROKERS, BrokerHandle, Registry};
 use crate::raw::Out;

@@ -39,13 +39,6 @@ pub unsafe extern "C" fn ticketing_ticket_exit(ticket: TicketHandle) -> c_int {
     Request { ticket, ..Request::new(TICKETING_OP_EXIT) }.run_for_status()
 }
 
-/// For language bindings. Returns nonzero if more than one block is running, so that the next
-/// ticketing_ticket_exit leaves the lock held. The result is not a status.
-#[unsafe(no_mangle)]
-pub extern "C" fn ticketing_ticket_is_nested(ticket: TicketHandle) -> c_int {
-    caught(|| Ok(TICKETS.get(ticket.id)?.is_nested())).unwrap_or(false).into()
-}
-
 /// Returns a lower bound on the shortest remaining lease of a ticket's locks, in seconds. It is 0
 /// once they are no longer held, and for an invalid handle. It stays positive after a stop request,
 /// so check ticketing_should_stop to decide whether the work may continue.

@@ -255,9 +255,6 @@ static void parse(call *of)
         request->key = key_of(of->of, &request->key_len);
         request->token = of->of->seen;
     }
-    if (request->operation == TICKETING_OP_RELEASE && flag(of->of, "hold")) {
-        request->operation = TICKETING_OP_RELEASE_IN_BLOCK;
-    }
     if (flag(of, "loss_only")) {
         request->operation = TICKETING_OP_WAIT_LOSS_ONLY;
     }
@@ -476,8 +473,8 @@ static void dispatch(call *of)
         complete(of, status, none);
     } else if (form == BLOCKING && (is_call(of, "cancel") || is_position(of))) {
         reply(of, "inexpressible");
-    } else if (form != QUEUE && r->operation == TICKETING_OP_RELEASE_IN_BLOCK) {
-        reply(of, "inexpressible"); /* it has no function of its own */
+    } else if (r->operation == TICKETING_OP_RELEASE && flag(of->of, "hold")) {
+        reply(of, "inexpressible"); /* a release frees the handle, and so ends the block */
     } else if (form == BLOCKING) {
         spawn(run_blocking, of);
     } else if (r->operation == TICKETING_OP_WAIT_LOST && of->of->is_kept) {

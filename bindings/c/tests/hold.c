@@ -108,44 +108,64 @@ static void detach_is_rejected(void)
     CHECK(ticketing_ticket_remaining(ticket) == 0);
 }
 
-static void withdrawn_wait_has_no_event(void)
+/* Returns the status of an operation on slots, and frees its error. */
+static int execute(ticketing_request *request, int operation, int mode, ticketing_event *event)
 {
-    ticketing_request request = TICKETING_REQUEST_INIT, withdrawal = TICKETING_REQUEST_INIT;
-    ticketing_event event = TICKETING_EVENT_INIT;
-    ticketing_acquire_options options = hold_options;
-    ticketing_queue queue, other;
-    size_t count;
-    OK(ticketing_queue_open(&queue));
-    OK(ticketing_queue_open(&other));
-    options.lease = 250;
-    OK(ticketing_acquire(broker, "withdrawn", 9, &options, &request.ticket));
-    request.operation = TICKETING_OP_WAIT_LOST;
-    withdrawal.operation = TICKETING_OP_WITHDRAW;
-    OK(ticketing_submit(queue, &request, &withdrawal.call, NULL));
-    withdrawal.queue = other;
-    EXPECT(TICKETING_STALE_HANDLE, ticketing_execute(&withdrawal, &event));
-    OK(ticketing_details_free(event.details));
-    withdrawal.queue = queue;
-    OK(ticketing_execute(&withdrawal, &event));
-    EXPECT(TICKETING_STALE_HANDLE, ticketing_cancel(withdrawal.call));
-
-    /* After a signal, the event follows. */
-    request.tag = 2;
-    OK(ticketing_submit(queue, &request, &withdrawal.call, NULL));
-    OK(ticketing_request_stop(request.ticket));
-    EXPECT(TICKETING_BUSY, ticketing_execute(&withdrawal, &event));
-    OK(ticketing_details_free(event.details));
-    OK(ticketing_queue_take(queue, 30, &event, 1, &count));
-    CHECK(count == 1 && event.tag == 2 && event.status == TICKETING_LOST);
-    OK(ticketing_details_free(event.details));
-    OK(ticketing_ticket_exit(request.ticket));
-    OK(ticketing_queue_take(queue, 0, &event, 1, &count));
-    CHECK(count == 0);
-    OK(ticketing_queue_free(queue));
-    OK(ticketing_queue_free(other));
+    int status;
+    request->operation = operation;
+    request->mode = mode;
+    status = ticketing_execute(request, event);
+    OK(ticketing_details_free(event->details));
+    return status;
 }
 
-/* The notice is 2 s, and less than twice that is left when the program takes the event. */
+static void expect_event(ticketing_queue queue, uint64_t tag, int kind)
+{
+    ticketing_event event = TICKETING_EVENT_INIT;
+    size_t count;
+    OK(ticketing_queue_take(queue, 30, &event, 1, &count));
+    CHECK(count == 1 && event.tag == tag && event.kind == kind);
+}
+
+static void slots_reject_misuse_and_outlast_their_queue(void)
+{
+    ticketing_request request = TICKETING_REQUEST_INIT;
+    ticketing_event event = TICKETING_EVENT_INIT;
+    ticketing_grant grant = TICKETING_GRANT_INIT;
+    int operation;
+    for (operation = TICKETING_OP_SLOTS_OPEN; operation <= TICKETING_OP_SLOT_FREE; operation++) {
+        EXPECT(TICKETING_NULL_ARGUMENT, execute(&request, operation, 0, &event));
+    }
+    OK(ticketing_queue_open(&request.queue));
+    OK(execute(&request, TICKETING_OP_SLOTS_OPEN, 0, &event));
+    request.slots = event.slots;
+    request.broker = broker;
+    request.key = "slot";
+    request.key_len = 4;
+    request.options = &hold_options;
+    request.tag = request.target = UINT64_MAX;
+    EXPECT(TICKETING_INVALID_INPUT, execute(&request, TICKETING_OP_SLOT_CLAIM, 1, &event));
+    request.operation = TICKETING_OP_ACQUIRE;
+    EXPECT(TICKETING_INVALID_INPUT, ticketing_submit(request.queue, &request, NULL, NULL));
+    OK(execute(&request, TICKETING_OP_ACQUIRE, 0, &event));
+    expect_event(request.queue, UINT64_MAX, TICKETING_EVENT_COMPLETED);
+    OK(execute(&request, TICKETING_OP_SLOT_CLAIM, 1, &event));
+    CHECK(event.lock_count == 1 && event.ticket.id == 0);
+    request.grants = &grant;
+    EXPECT(TICKETING_BUFFER_TOO_SMALL, execute(&request, TICKETING_OP_SLOT_INFO, 0, &event));
+    EXPECT(TICKETING_INVALID_INPUT, execute(&request, TICKETING_OP_SLOT_END, 4, &event));
+    OK(execute(&request, TICKETING_OP_SLOT_REQUEST_STOP, 0, &event));
+    expect_event(request.queue, UINT64_MAX, TICKETING_EVENT_SIGNAL);
+
+    OK(ticketing_queue_free(request.queue));
+    EXPECT(TICKETING_LOST, execute(&request, TICKETING_OP_SLOT_SIGNAL, 0, &event));
+    request.tag = 0;
+    OK(execute(&request, TICKETING_OP_SLOT_END, TICKETING_END_RETURNED, &event));
+    OK(execute(&request, TICKETING_OP_SLOTS_FREE, 0, &event));
+    EXPECT(TICKETING_STALE_HANDLE, execute(&request, TICKETING_OP_SLOT_SIGNAL, 0, &event));
+    OK(ticketing_ticket_exit(hold("slot")));
+}
+
 static void late_grant_is_renewed_before_its_event(void)
 {
     ticketing_request request = TICKETING_REQUEST_INIT;
@@ -194,7 +214,7 @@ int main(int argc, char **argv)
     exit_and_release_report_a_loss();
     every_end_releases();
     detach_is_rejected();
-    withdrawn_wait_has_no_event();
+    slots_reject_misuse_and_outlast_their_queue();
     late_grant_is_renewed_before_its_event();
     OK(ticketing_broker_free(broker));
     return 0;

@@ -162,9 +162,7 @@ class AcquireCall extends Call {
   /** @type {(limit?: number) => Promise<Place>} With `limit`, first changes that of the acquire. */
   async place(limit) {
     if (this.number === undefined) throw new TicketInvalidInput('no queue position: the acquire was never started');
-    // Once the acquire has settled, another call may reuse its number.
-    const pending = this.settled ? undefined : this.number;
-    return this.bridge.call((core, number) => core.position(number, this.keys, pending, limit), ([place, waiters]) => ({ place, waiters }));
+    return this.bridge.call((core, number) => core.position(number, this.keys, this.number, limit), ([place, waiters]) => ({ place, waiters }));
   }
 }
 

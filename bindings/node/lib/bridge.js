@@ -1,7 +1,7 @@
 'use strict';
 
-// Connects the event loop to the addon. Each call has a number, under which the addon also stores the ticket that the
-// call acquires. Calls made in the same tick are submitted together, and completions arrive in batches.
+// Connects the event loop to the core's packet interface. Each call has a number, under which the core also stores the
+// ticket that the call acquires. Calls made in the same tick are submitted together, and events arrive in batches.
 
 /**
  * @import { AcquireParams } from './params.js'
@@ -35,23 +35,28 @@ const nextMicrotask = Promise.resolve();
 // A batch of this size is submitted mid-tick, so that the client thread and the server work in parallel.
 const MAX_BATCH = 32;
 
-// The encoding is defined in src/submissions.rs.
-const RECORD_LENGTH = 2 + native.constants().acquireOptions.length;
+// The encodings are defined in src/packets.rs.
+const RECORD_LENGTH = 3 + native.constants().acquireOptions.length;
 const [ACQUIRE, RELEASE, END_RETURNED, END_FAILED, END_CANCELLED, CANCEL] = [0, 1, 2, 3, 4, 5];
+const [ENDED, SIGNAL] = [1, 2];
 
-// The flag with which `drain` in src/client.rs reports a successful release, which has no result to claim.
-const RELEASED = 1 << 30;
+// The low bits of a number are the index of its slot, and the high bits are that slot's generation. A number is never
+// reused, so a signal or a cancellation that outlives its call cannot affect the slot's next caller.
+const GENERATION = 2 ** 26;
+const INDEX = GENERATION - 1;
+// An event has two more bits, and must be a safe integer.
+const MAX_NUMBER = 2 ** 51;
 
 class Bridge {
   /** @readonly */
   core;
   #diagnostics;
-  /** @type {any[]} The `Caller` of each pending call. */
+  /** @type {any[]} The `Caller` of each pending call, by index. */
   #callers = [];
-  /** @type {Map<number, Handle>} The tickets whose signals the core reports. They do not keep the process alive. */
+  /** @type {Map<number, Handle>} By index, the tickets whose signals the core reports. They do not keep the process alive. */
   #watched = new Map();
-  #nextNumber = 0;
-  /** @type {number[]} */
+  #nextIndex = 0;
+  /** @type {number[]} The next number of each unused slot. */
   #freeNumbers = [];
   #pending = 0;
   #backgroundTasks = 0;
@@ -94,7 +99,7 @@ class Bridge {
     this.#diagnostics.capture(number);
     this.#register(number, caller);
     this.#keys.push(keys);
-    this.#submit(ACQUIRE, number, values);
+    this.#submit(ACQUIRE, number, 0, values);
     return number;
   }
 
@@ -170,7 +175,7 @@ class Bridge {
     if (result === null) {
       this.#register(number, caller);
     } else if (!result || Array.isArray(result) || 'code' in result) {
-      this.#freeNumbers.push(number);
+      this.#free(number);
     } else {
       this.#domain = result.domain;
       result = new Handle(number, result);
@@ -207,22 +212,47 @@ class Bridge {
     if (!handle.scope) return this.end(handle, RELEASE);
     this.#unwatch(handle);
     /** @type {Promise<void>} */
-    const released = this.call((core, number) => core.releaseEarly(number, handle.number));
+    const released = new Promise((resolve) => {
+      this.#checkOpen();
+      const number = this.#allocate();
+      this.#register(number, promiseCaller(resolve));
+      this.#submit(RELEASE, number, handle.number);
+      this.#flush();
+    });
     // The end of the block reports a loss too, so the block need not await this.
     released.catch(() => {});
     return released;
   }
 
-  /** @type {(handle: Handle, operation: number) => Promise<void>} Submits a ticket's last call, under the ticket's number. */
-  end(handle, operation) {
+  /**
+   * Submits a ticket's last call, under the ticket's number.
+   *
+   * Without `readSignals`, the ticket has just polled its monitors, which end here. With it, they stay connected until
+   * the core responds, and `readSignals` is called only if there may be a loss to read.
+   *
+   * @type {(handle: Handle, operation: number, readSignals?: () => void) => Promise<void>}
+   */
+  end(handle, operation, readSignals) {
     handle.scope = undefined;
-    this.#untrack(handle);
+    if (handle.isTracked) tickets.unregister(handle);
+    if (!readSignals) this.#unwatch(handle);
     return new Promise((resolve) => {
-      const caller = promiseCaller(resolve);
-      if (this.#isClosed) return caller.end(this.core.endAfterClose(handle.number, operation) ?? undefined);
-      this.#register(handle.number, caller);
-      this.#submit(operation, handle.number);
+      /** @type {Caller['end']} */
+      const end = (failure, isFreed) => {
+        if (!isFreed) readSignals?.();
+        this.#unwatch(handle);
+        if (!isFreed) this.core.forget(handle.number);
+        resolve(failure && fail(failure));
+      };
+      if (this.#isClosed) return end(this.core.endAfterClose(handle.number, operation) ?? undefined);
+      this.#register(handle.number, { end });
+      this.#submit(operation, handle.number, handle.number);
     });
+  }
+
+  /** @type {(handle: Handle) => boolean} Whether the core still reports the ticket's signals. */
+  isWatched(handle) {
+    return this.#watched.get(handle.number & INDEX) === handle;
   }
 
   /** @param {Handle} handle */
@@ -260,21 +290,21 @@ class Bridge {
     handle.isOwned = false;
     // A collected ticket cannot poll its other signals.
     for (const monitor of handle.monitors ?? []) monitor.poll();
-    this.#untrack(handle);
-    this.#freeNumbers.push(handle.number);
+    if (handle.isTracked) tickets.unregister(handle);
+    this.#unwatch(handle);
+    this.#free(handle.number);
     this.core.forget(handle.number);
   }
 
   #pollMonitors() {
-    for (const number of this.#watched.keys()) this.#signal(number);
+    for (const { number } of this.#watched.values()) this.#signal(number);
   }
 
   /** @param {number} number */
   #signal(number) {
-    // The ticket may have been released, and another may have its number, so the monitors query the core.
-    const handle = this.#watched.get(number);
-    if (!handle) return;
-    if (handle.ticket) this.#track(handle.ticket, handle);
+    const handle = this.#watched.get(number & INDEX);
+    if (handle?.number !== number) return;
+    if (handle.ticket && handle.scope) this.#track(handle.ticket, handle);
     for (const monitor of handle.monitors ?? []) monitor.poll();
   }
 
@@ -283,12 +313,14 @@ class Bridge {
   async #deliver() {
     // Batch the requests that the resumed callers make.
     this.#isFlushScheduled = true;
-    const completed = this.core.drain();
-    this.#diagnostics.collect(completed);
+    const events = this.core.drain();
+    this.#diagnostics.collect(completedCalls(events));
     emitCoreWarnings();
-    for (const number of completed) {
-      if (number < 0) this.#signal(~number);
-      if (number < 0 || !this.#complete(number)) continue;
+    for (const event of events) {
+      const kind = event & 3;
+      const number = (event - kind) / 4;
+      if (kind === SIGNAL) this.#signal(number);
+      if (kind === SIGNAL || !this.#complete(number, kind === ENDED)) continue;
       // `await` takes two microtasks to resume from a subclass of Promise.
       await nextMicrotask;
       await nextMicrotask;
@@ -299,16 +331,15 @@ class Bridge {
     this.#checkIdle();
   }
 
-  /** @type {(completion: number) => boolean} Passes its result to a caller, and returns whether that can be a grant. */
-  #complete(completion) {
-    const number = completion & ~RELEASED;
-    const caller = this.#callers[number];
-    this.#callers[number] = undefined;
+  /** @type {(number: number, isEnded: boolean) => boolean} Passes its result to a caller, and returns whether that can be a grant. */
+  #complete(number, isEnded) {
+    const caller = this.#callers[number & INDEX];
+    this.#callers[number & INDEX] = undefined;
     this.#pending -= 1;
     try {
-      if (completion & RELEASED) {
-        this.#freeNumbers.push(number);
-        caller.end();
+      if (isEnded) {
+        this.#free(number);
+        caller.end(undefined, true);
         return false;
       }
       if (caller.resumeHold?.()) return true;
@@ -326,22 +357,15 @@ class Bridge {
 
   /** @type {(handle: Handle, isLossOnly?: boolean) => Monitor} */
   #addMonitor(handle, isLossOnly = false) {
-    if (this.#watched.set(handle.number, handle).size === 1) holding.add(this);
+    if (this.#watched.set(handle.number & INDEX, handle).size === 1) holding.add(this);
     const monitor = new Monitor(() => this.core.loss(handle.number, isLossOnly));
     (handle.monitors ??= []).push(monitor);
     return monitor;
   }
 
   /** @param {Handle} handle */
-  #untrack(handle) {
-    if (handle.isTracked) tickets.unregister(handle);
-    this.#unwatch(handle);
-  }
-
-  /** @param {Handle} handle */
   #unwatch(handle) {
-    if (this.#watched.delete(handle.number) && this.#watched.size === 0) holding.delete(this);
-    // The ticket has just polled them for a loss.
+    if (this.isWatched(handle) && this.#watched.delete(handle.number & INDEX) && this.#watched.size === 0) holding.delete(this);
     for (const monitor of handle.monitors ?? []) monitor.end();
   }
 
@@ -350,22 +374,28 @@ class Bridge {
   }
 
   #allocate() {
-    return this.#freeNumbers.pop() ?? this.#nextNumber++;
+    return this.#freeNumbers.pop() ?? this.#nextIndex++;
+  }
+
+  /** @type {(number: number) => void} A slot that has used up its generations is retired. */
+  #free(number) {
+    if (number + GENERATION < MAX_NUMBER) this.#freeNumbers.push(number + GENERATION);
   }
 
   /** @type {(number: number, caller: Caller) => void} */
   #register(number, caller) {
-    this.#callers[number] = caller;
+    this.#callers[number & INDEX] = caller;
     this.#pending += 1;
     this.#setActive(true);
   }
 
-  /** @type {(operation: number, number: number, options?: number[]) => void} */
-  #submit(operation, number, options) {
+  /** @type {(operation: number, number: number, ticket?: number, options?: number[]) => void} */
+  #submit(operation, number, ticket = 0, options) {
     const start = this.#recordCount * RECORD_LENGTH;
     this.#records[start] = operation;
     this.#records[start + 1] = number;
-    if (options) this.#records.set(options, start + 2);
+    this.#records[start + 2] = ticket;
+    if (options) this.#records.set(options, start + 3);
     this.#recordCount += 1;
     if (this.#recordCount === MAX_BATCH) this.#flush();
     else if (!this.#isFlushScheduled) this.#scheduleFlush();
@@ -381,7 +411,7 @@ class Bridge {
 
   #flush() {
     if (this.#recordCount === 0) return;
-    this.core.submitBatch(this.#records, this.#recordCount, this.#keys);
+    this.core.send(this.#records, this.#recordCount, this.#keys);
     this.#recordCount = 0;
     this.#keys = [];
   }
@@ -402,6 +432,11 @@ class Bridge {
     else active.delete(this);
     this.core.keepAlive(isActive);
   }
+}
+
+/** @type {(events: number[]) => Iterable<number>} */
+function* completedCalls(events) {
+  for (const event of events) if ((event & 3) !== SIGNAL) yield Math.floor(event / 4);
 }
 
 /** @type {(problem: Problem, handle: Handle) => void} */

@@ -47,7 +47,7 @@ class Diagnostics {
     if (this.#hasEvents) this.#calls.set(number, new AsyncResource('TicketingCall'));
   }
 
-  /** @type {(completed: Iterable<number>) => void} Reads the events, before the numbers of completed calls are reused. */
+  /** @type {(completed: Iterable<number>) => void} Reads the events, and forgets the contexts of the completed calls. */
   collect(completed) {
     if (this.#hasLogs) {
       const messages = this.#core.logs();

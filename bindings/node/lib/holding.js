@@ -265,6 +265,11 @@ class Holding {
 
   /** @param {number} ending */
   #end(ending) {
+    // The usual end needs no check of its own, because the core's response says whether there is a loss to read.
+    if (ending === END_RETURNED && this.#handle.scope === 'callback' && this.#handle.isOwned && !this.#handle.isTerm) {
+      this.#handle.isOwned = false;
+      return this.#bridge.end(this.#handle, ending, () => this.#settleSignals());
+    }
     if (this.#handle.isOwned) this.#consume();
     return this.#bridge.end(this.#handle, ending);
   }
@@ -277,8 +282,9 @@ class Holding {
   }
 
   /** @param {'stop' | 'loss'} kind */
-  #signal(kind, isOwned = this.#handle.isOwned) {
-    if (isOwned) (this.#monitors[kind] ??= this.#bridge.monitor(this.#handle, kind === 'loss')).poll();
+  #signal(kind) {
+    const isConnected = this.#handle.isOwned || this.#bridge.isWatched(this.#handle);
+    if (isConnected) (this.#monitors[kind] ??= this.#bridge.monitor(this.#handle, kind === 'loss')).poll();
     return (this.#monitors[kind] ?? new AbortController()).signal;
   }
 
@@ -297,14 +303,14 @@ class Holding {
   #consume() {
     this.#handle.isOwned = false;
     if (this.#handle.isTerm) this.#requestStop();
-    this.#settleSignals(true);
+    this.#settleSignals();
   }
 
-  /** @type {(isOwned?: boolean) => void} A loss must stay visible on a signal that is first read after a release or `keep`. */
-  #settleSignals(isOwned) {
+  /** A loss must stay visible on a signal that is first read after a release or `keep`. */
+  #settleSignals() {
     if (!this.#pollMonitors()) return;
-    this.#signal('stop', isOwned);
-    this.#signal('loss', isOwned);
+    this.#signal('stop');
+    this.#signal('loss');
   }
 
   #notHeld() {

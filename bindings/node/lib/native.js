@@ -22,7 +22,7 @@
  * @typedef {string | Failure | null | undefined} Problem A string is only a warning.
  *
  * @typedef {object} Core
- * @property {(records: Float64Array, count: number, keys: string[]) => void} submitBatch
+ * @property {(records: Float64Array, count: number, keys: string[]) => void} send
  * @property {() => number[]} drain
  * @property {(number: number, enters: boolean) => Granted | bigint | unknown[] | Failure | null | undefined} claim
  * @property {(number: number, keys: readonly string[], options: number[]) => void} acquireAll
@@ -41,7 +41,6 @@
  * @property {(ticket: number, upTo?: number) => Problem} watch
  * @property {(ticket: number, isLossOnly: boolean) => Failure | null} loss
  * @property {(ticket: number) => Failure | null} enter
- * @property {(number: number, ticket: number) => void} releaseEarly
  * @property {(ticket: number, operation: number) => Failure | null} endAfterClose
  * @property {(ticket: number) => void} enterIfHeld
  * @property {(ticket: number) => void} requestStop

@@ -5,27 +5,24 @@ use std::sync::Arc;
 use napi::bindgen_prelude::{BigInt, Either, Either7, Env, External, Float64ArraySlice, Function, Null};
 use napi_derive::napi;
 use ticketing::bridge::{
-    AcquireArgs, Client, ErrorCode, ErrorInfo, Event, Handle, Level, LockInfo, Output, Queue, Request,
-    Subscription, Watch,
+    AcquireArgs, Client, ErrorCode, ErrorInfo, Handle, Level, LockInfo, Output, Packet, Queue, Request,
+    Slots, Subscription, Watch,
 };
 use ticketing::{ConnectionStatus, Domain, ErrorKind, Place, Share};
 
 use crate::elector::Candidate;
 use crate::failure::Failure;
 use crate::options::{acquire_args, campaign_args};
+use crate::packets::name;
 use crate::settings::Settings;
-use crate::slots::{Slot, Slots, closed};
 use crate::telemetry::{LogRecord, TelemetryEvent, numbered};
 use crate::waker::Waker;
-use crate::{submissions, warnings};
-
-/// The flag of a successful release in the result of [`Core::drain`]. Call numbers are far below it.
-const RELEASED: u32 = 1 << 30;
+use crate::{packets, warnings};
 
 /// A client with its completion queue.
 ///
-/// A method with a `number` starts a call, which [`drain`](Core::drain) later reports under that number. A
-/// `ticket` is the number of the call that acquired it. Durations are in seconds, and `options` are
+/// A method with a `slot` starts a call, which [`drain`](Core::drain) later reports under that [name](name). A
+/// `ticket` is the name of the call that acquired it. Durations are in seconds, and `options` are
 /// [encoded](crate::options) as numbers.
 #[napi]
 pub struct Core {
@@ -59,7 +56,7 @@ pub fn start(settings: Settings, deliver: Function<'_, (), ()>) -> napi::Result<
     warnings::subscribe(&waker);
     let remote = Arc::clone(&waker);
     let queue = Queue::with_callback(move || remote.wake());
-    let slots = Slots::default();
+    let slots = Slots::new(&queue);
     Ok(Either::A(Core { slots, client, queue, waker, subscription: None, logs: None, domain: None }))
 }
 
@@ -72,40 +69,19 @@ pub fn new_watch() -> External<Watch> {
 
 #[napi]
 impl Core {
-    /// Starts the first `count` [records](submissions::Record). `keys` has the key of each acquire.
+    /// Sends the first `count` [records](packets::Record). `keys` has the key of each acquire.
     #[napi(catch_unwind)]
-    pub fn submit_batch(&mut self, records: Float64ArraySlice<'_>, count: u32, keys: Vec<String>) {
+    pub fn send(&self, records: Float64ArraySlice<'_>, count: u32, keys: Vec<String>) {
         if let (Some(client), Some(records)) = (&self.client, records.as_chunks().0.get(..count as usize)) {
-            submissions::submit(
-                records,
-                keys,
-                client,
-                &self.queue,
-                &mut self.slots,
-                self.subscription.is_some(),
-            );
+            self.slots.send_all(packets::decode(records, keys, client, self.subscription.is_some()));
         }
     }
 
-    /// Returns the numbers of the completed calls, each of which must be [claimed](Core::claim), and the
-    /// bitwise complements of the numbers of signalled [tickets](Core::watch).
-    ///
-    /// A successful release has the flag [`RELEASED`] and is not claimed, which saves a call from JavaScript.
+    /// Removes the queued events, and returns them [encoded](packets::encode).
     #[napi(catch_unwind)]
     #[must_use]
-    pub fn drain(&mut self) -> Vec<i32> {
-        let number = |event| {
-            if let Event::Completed { tag, .. } = event {
-                let number = u32::try_from(tag).ok()?;
-                let flag = if self.slots.finish_release(number) { RELEASED } else { 0 };
-                i32::try_from(number | flag).ok()
-            } else if let Event::Signal { tag } = event {
-                i32::try_from(tag).ok().map(|number| !number)
-            } else {
-                None
-            }
-        };
-        self.queue.drain(usize::MAX).into_iter().filter_map(number).collect()
+    pub fn drain(&self) -> Vec<f64> {
+        self.queue.drain(usize::MAX).iter().filter_map(packets::encode).collect()
     }
 
     /// Takes the result of a completed call: a ticket, a queue position, a key's status, a
@@ -115,15 +91,11 @@ impl Core {
     /// Node-API builds objects slowly. If a ticket has no share, no warning and the domain of the previous
     /// ticket, the result is therefore one integer: the token in the upper half, and the owner in the lower.
     #[napi(catch_unwind)]
-    pub fn claim(&mut self, number: u32, enters: bool) -> Claimed {
-        match self.slots.claim(number) {
+    pub fn claim(&mut self, slot: f64, enters: bool) -> Claimed {
+        match self.slots.claim(name(slot), enters) {
             Ok(Output::Acquired(handle)) => {
-                if enters && let Err(error) = self.open_scope(&handle, number) {
-                    return Either7::D(error.into());
-                }
                 let &LockInfo { token, owner, share, .. } = handle.first();
                 let (domain, warning) = (handle.domain(), handle.warning().map(str::to_owned));
-                self.slots.replace(number, Slot::Held(handle));
                 if share.is_none() && warning.is_none() && domain == self.domain {
                     return Either7::F((u128::from(token) << 64) | u128::from(owner));
                 }
@@ -144,14 +116,14 @@ impl Core {
 
     /// Acquires a set of locks.
     #[napi(catch_unwind)]
-    pub fn acquire_all(&mut self, number: u32, keys: Vec<String>, options: Vec<f64>) {
-        self.submit(number, |client, _| Ok(client.acquire_all(keys, acquire_args(&options))));
+    pub fn acquire_all(&self, slot: f64, keys: Vec<String>, options: Vec<f64>) {
+        self.submit(slot, |client, _| Ok(client.acquire_all(keys, acquire_args(&options))));
     }
 
     /// Waits to win an election. The result is an auto-renewed ticket.
     #[napi(catch_unwind)]
-    pub fn campaign(&mut self, number: u32, name: String, value: String, options: Vec<f64>) {
-        self.submit(number, |client, _| Ok(client.campaign(name, value, campaign_args(&options))));
+    pub fn campaign(&self, slot: f64, name: String, value: String, options: Vec<f64>) {
+        self.submit(slot, |client, _| Ok(client.campaign(name, value, campaign_args(&options))));
     }
 
     /// Creates an elector.
@@ -167,14 +139,14 @@ impl Core {
 
     /// Wins an elector's next term. The result is a ticket, or nothing once the elector is stopped.
     #[napi(catch_unwind)]
-    pub fn next_term(&mut self, number: u32, candidate: &Candidate) {
-        self.submit(number, |_, _| Ok(candidate.elector.next()));
+    pub fn next_term(&self, slot: f64, candidate: &Candidate) {
+        self.submit(slot, |_, _| Ok(candidate.elector.next()));
     }
 
     /// Reads the [`Status`] of a key. With `watch`, first waits until the leader differs from its last result.
     #[napi(catch_unwind)]
-    pub fn status(&mut self, number: u32, key: String, watch: Option<&External<Watch>>) {
-        self.submit(number, |client, _| match watch {
+    pub fn status(&self, slot: f64, key: String, watch: Option<&External<Watch>>) {
+        self.submit(slot, |client, _| match watch {
             Some(watch) => Ok(client.next_leader(key, watch)),
             None => Ok(client.status(key)),
         });
@@ -182,62 +154,60 @@ impl Core {
 
     /// Adopts the grant, or the list of grants, in `json`.
     #[napi(catch_unwind)]
-    pub fn adopt(&mut self, number: u32, json: String, lease: Option<f64>) {
+    pub fn adopt(&self, slot: f64, json: String, lease: Option<f64>) {
         let lease = lease.unwrap_or(AcquireArgs::default().lease_secs());
-        self.submit(number, |client, _| Ok(client.adopt_json(&json, lease)));
+        self.submit(slot, |client, _| Ok(client.adopt_json(&json, lease)));
     }
 
     /// Queries the queue position of a pending `acquire`, or else only the number of waiters for `key`. With
     /// `limit`, first changes the limit of that acquire.
     #[napi(catch_unwind)]
-    pub fn position(&mut self, number: u32, key: String, acquire: Option<u32>, limit: Option<i64>) {
-        self.submit(number, |client, slots| match acquire.map(|acquire| slots.get(acquire)) {
-            Some(Slot::Call(call)) if !call.is_complete() => {
-                Ok(limit.map_or_else(|| call.position(), |limit| call.set_limit(limit)))
-            }
-            _ => Ok(client.position(key)),
+    pub fn position(&self, slot: f64, key: String, acquire: Option<f64>, limit: Option<i64>) {
+        self.submit(slot, |client, slots| match acquire.and_then(|acquire| slots.pending(name(acquire))) {
+            Some(call) => Ok(limit.map_or_else(|| call.position(), |limit| call.set_limit(limit))),
+            None => Ok(client.position(key)),
         });
     }
 
     /// Releases a lock by key and token.
     #[napi(catch_unwind)]
-    pub fn release_token(&mut self, number: u32, key: String, token: BigInt) -> napi::Result<()> {
+    pub fn release_token(&self, slot: f64, key: String, token: BigInt) -> napi::Result<()> {
         let (false, token, true) = token.get_u64() else {
             return Err(napi::Error::from_reason("token must be an unsigned 64-bit integer"));
         };
-        self.submit(number, |client, _| Ok(client.release(key, token)));
+        self.submit(slot, |client, _| Ok(client.release(key, token)));
         Ok(())
     }
 
     /// Resolves an indeterminate acquire to a ticket or to nothing.
     #[napi(catch_unwind)]
-    pub fn verify(&mut self, number: u32, unresolved: &External<ErrorInfo>, timeout: f64) {
-        self.submit(number, |_, _| Ok(unresolved.verify(timeout)));
+    pub fn verify(&self, slot: f64, unresolved: &External<ErrorInfo>, timeout: f64) {
+        self.submit(slot, |_, _| Ok(unresolved.verify(timeout)));
     }
 
     /// Waits until a session is open.
     #[napi(catch_unwind)]
-    pub fn wait_ready(&mut self, number: u32, timeout: f64) {
-        self.submit(number, |client, _| Ok(client.wait_ready(timeout)));
+    pub fn wait_ready(&self, slot: f64, timeout: f64) {
+        self.submit(slot, |client, _| Ok(client.wait_ready(timeout)));
     }
 
     /// Renews a ticket's lease.
     #[napi(catch_unwind)]
-    pub fn renew(&mut self, number: u32, ticket: u32, lease: f64) {
-        self.submit(number, |_, slots| Ok(slots.handle(ticket)?.renew(lease)));
+    pub fn renew(&self, slot: f64, ticket: f64, lease: f64) {
+        self.submit(slot, |_, slots| Ok(slots.ticket(name(ticket))?.renew(lease)));
     }
 
     /// Closes the client gracefully. Call [`free`](Core::free) afterwards.
     #[napi(catch_unwind)]
-    pub fn close(&mut self, number: u32) {
-        self.submit(number, |client, _| Ok(client.close()));
+    pub fn close(&self, slot: f64) {
+        self.submit(slot, |client, _| Ok(client.close()));
     }
 
     /// Frees the thread, the descriptors and the tickets of a closed client.
     #[napi(catch_unwind)]
     pub fn free(&mut self) {
         self.client.take().inspect(Client::join);
-        self.slots.clear();
+        self.slots.close();
         self.queue.close();
         self.waker.close();
     }
@@ -245,13 +215,13 @@ impl Core {
     /// Reports the signals of a ticket to [`drain`](Core::drain), and auto-renews it if `up_to` is given.
     #[napi(catch_unwind)]
     #[must_use]
-    pub fn watch(&self, ticket: u32, up_to: Option<f64>) -> Option<Problem> {
-        let watch = |handle: &Handle| {
+    pub fn watch(&self, ticket: f64, up_to: Option<f64>) -> Option<Problem> {
+        let watch = |handle: Handle| {
             let kept = up_to.map(|up_to| handle.keep(up_to)).transpose()?;
-            handle.subscribe(&self.queue, ticket.into())?;
+            self.slots.subscribe(name(ticket))?;
             Ok(kept.and_then(|kept| kept.warning().map(str::to_owned)))
         };
-        match self.slots.handle(ticket).and_then(watch) {
+        match self.slots.ticket(name(ticket)).and_then(watch) {
             Ok(warning) => warning.map(Either::A),
             Err(error) => Some(Either::B(error.into())),
         }
@@ -260,58 +230,42 @@ impl Core {
     /// Returns the signal of a ticket, even if it is still undelivered.
     #[napi(catch_unwind)]
     #[must_use]
-    pub fn loss(&self, ticket: u32, is_loss_only: bool) -> Option<Failure> {
-        let loss = match self.slots.get(ticket) {
-            Slot::Held(handle) => handle.loss(is_loss_only),
-            Slot::Collected(signal) if is_loss_only => signal.loss_only().loss(),
-            Slot::Collected(signal) => signal.loss(),
-            Slot::Empty | Slot::Call(_) | Slot::Release(_) | Slot::Failed(_) => Some(closed()),
-        };
-        loss.map(Into::into)
+    pub fn loss(&self, ticket: f64, is_loss_only: bool) -> Option<Failure> {
+        self.slots.loss(name(ticket), is_loss_only).map(Into::into)
     }
 
     /// Opens the scope of a callback, and [watches](Core::watch) its ticket. After a failure, the locks have ended.
     #[napi(catch_unwind)]
     #[must_use]
-    pub fn enter(&self, ticket: u32) -> Option<Failure> {
-        self.slots.handle(ticket).and_then(|handle| self.open_scope(handle, ticket)).err().map(Into::into)
-    }
-
-    /// Releases the locks of a running block, whose ticket keeps its number until the block ends.
-    #[napi(catch_unwind)]
-    pub fn release_early(&mut self, number: u32, ticket: u32) {
-        self.submit(number, |_, slots| Ok(slots.handle(ticket)?.release()));
+    pub fn enter(&self, ticket: f64) -> Option<Failure> {
+        self.slots.enter(name(ticket)).err().map(Into::into)
     }
 
     /// Ends a ticket that has outlasted its client. This does not wait, because there is no connection.
     #[napi(catch_unwind)]
-    pub fn end_after_close(&mut self, ticket: u32, operation: u32) -> Option<Failure> {
-        let outcome = self.slots.handle(ticket).and_then(|handle| submissions::end(handle, operation).run());
-        self.forget(ticket);
-        outcome.err().map(Into::into)
+    #[must_use]
+    pub fn end_after_close(&self, ticket: f64, operation: u32) -> Option<Failure> {
+        self.slots.end(name(ticket), packets::ending(operation)).run().err().map(Into::into)
     }
 
     /// Opens a `using` scope, which runs in any case. Its end reports an expired lease or a closed client.
     #[napi(catch_unwind)]
-    pub fn enter_if_held(&mut self, ticket: u32) {
-        let handle = self.slots.handle(ticket).ok().filter(|it| !it.has_block() && it.remaining() > 0.0);
-        if let Some(Err(error)) = handle.map(Handle::enter) {
-            self.slots.replace(ticket, Slot::Failed(error));
-        }
+    pub fn enter_if_held(&self, ticket: f64) {
+        self.slots.enter_if_held(name(ticket));
     }
 
     /// Fires the monitors of a ticket that are not loss-only. The lock stays held.
     #[napi(catch_unwind)]
-    pub fn request_stop(&self, ticket: u32) {
-        if let Ok(handle) = self.slots.handle(ticket) {
+    pub fn request_stop(&self, ticket: f64) {
+        if let Ok(handle) = self.slots.ticket(name(ticket)) {
             handle.request_stop();
         }
     }
 
     /// Stops renewing a ticket, whose monitors report a loss.
     #[napi(catch_unwind)]
-    pub fn let_expire(&self, ticket: u32) {
-        if let Ok(handle) = self.slots.handle(ticket) {
+    pub fn let_expire(&self, ticket: f64) {
+        if let Ok(handle) = self.slots.ticket(name(ticket)) {
             handle.let_expire();
         }
     }
@@ -319,17 +273,18 @@ impl Core {
     /// A lower bound on a ticket's remaining lease.
     #[napi(catch_unwind)]
     #[must_use]
-    pub fn remaining(&self, ticket: u32) -> f64 {
-        self.slots.handle(ticket).map_or(0.0, Handle::remaining)
+    pub fn remaining(&self, ticket: f64) -> f64 {
+        self.slots.ticket(name(ticket)).map_or(0.0, |handle| handle.remaining())
     }
 
     /// Returns the key, fencing token, owner and share of each lock of a ticket, in key order.
     #[napi(catch_unwind)]
     #[must_use]
-    pub fn locks(&self, ticket: u32) -> Vec<(String, u64, u64, Option<LockShare>)> {
-        let locks = self.slots.handle(ticket).map(Handle::locks).unwrap_or_default();
-        locks
+    pub fn locks(&self, ticket: f64) -> Vec<(String, u64, u64, Option<LockShare>)> {
+        let handle = self.slots.ticket(name(ticket)).ok();
+        handle
             .iter()
+            .flat_map(Handle::locks)
             .map(|lock| (lock.key.to_string(), lock.token, lock.owner, lock.share.map(Into::into)))
             .collect()
     }
@@ -337,8 +292,8 @@ impl Core {
     /// Detaches a ticket, and returns the remaining lease of each lock.
     #[napi(catch_unwind)]
     #[must_use]
-    pub fn detach(&self, ticket: u32) -> Either<Vec<f64>, Failure> {
-        match self.slots.handle(ticket).and_then(Handle::take_grants) {
+    pub fn detach(&self, ticket: f64) -> Either<Vec<f64>, Failure> {
+        match self.slots.ticket(name(ticket)).and_then(|handle| handle.take_grants()) {
             Err(error) if error.code() == ErrorCode::Kind(ErrorKind::InvalidInput) => Either::B(error.into()),
             grants => Either::A(grants.iter().flatten().map(|it| it.remaining.as_secs_f64()).collect()),
         }
@@ -346,16 +301,15 @@ impl Core {
 
     /// Passes a garbage-collected ticket to the core, and retains only its signal. Returns whether it is a `hold`.
     #[napi(catch_unwind)]
-    pub fn collect(&mut self, ticket: u32) -> bool {
-        let Slot::Held(handle) = self.slots.replace(ticket, Slot::Empty) else { return false };
-        self.slots.replace(ticket, handle.monitor().map_or(Slot::Empty, Slot::Collected));
-        handle.is_hold()
+    #[must_use]
+    pub fn collect(&self, ticket: f64) -> bool {
+        self.slots.collect(name(ticket))
     }
 
-    /// Frees the number of a ticket, without a release.
+    /// Frees the name of a ticket, without a release.
     #[napi(catch_unwind)]
-    pub fn forget(&mut self, ticket: u32) {
-        self.slots.replace(ticket, Slot::Empty);
+    pub fn forget(&self, ticket: f64) {
+        self.slots.free(name(ticket));
     }
 
     /// Returns the status of each connection.
@@ -408,27 +362,26 @@ impl Core {
 impl Drop for Core {
     /// JavaScript retains a client that has any lock, so only the exit of its process or worker releases one here.
     fn drop(&mut self) {
-        self.slots.cancel_and_discard();
+        self.slots.discard();
         self.client.as_ref().inspect(|client| client.discard_collected());
     }
 }
 
 impl Core {
-    fn open_scope(&self, handle: &Handle, ticket: u32) -> Result<(), ErrorInfo> {
-        handle.enter()?;
-        handle.subscribe(&self.queue, ticket.into())
-    }
-
     pub(crate) fn submit(
-        &mut self,
-        number: u32,
+        &self,
+        slot: f64,
         request: impl FnOnce(&Client, &Slots) -> Result<Request, ErrorInfo>,
     ) {
         let request = self.client.as_ref().ok_or_else(closed).and_then(|client| request(client, &self.slots));
-        let request = numbered(request.unwrap_or_else(Request::from), number, self.subscription.is_some());
-        let call = request.submit_to(&self.queue, number.into());
-        self.slots.replace(number, Slot::Call(call));
+        let request =
+            numbered(request.unwrap_or_else(Request::from), name(slot), self.subscription.is_some());
+        self.slots.send(Packet::Start { slot: name(slot), request });
     }
+}
+
+fn closed() -> ErrorInfo {
+    ErrorInfo::new(ErrorCode::Kind(ErrorKind::Closed), "client is closed")
 }
 
 /// The properties of a ticket, or of the first lock of a set.

@@ -16,8 +16,8 @@ impl Core {
 
     /// Panics on the client thread during a call.
     #[napi(catch_unwind)]
-    pub fn panic_on_client_thread(&mut self, number: u32) {
-        self.submit(number, |client, _| {
+    pub fn panic_on_client_thread(&self, slot: f64) {
+        self.submit(slot, |client, _| {
             Ok(client.inject(async { panic!("injected panic on the client thread") }))
         });
     }

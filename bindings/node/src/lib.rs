@@ -1,8 +1,8 @@
 //! The native layer of the Ticketing client for Node.js.
 //!
-//! It converts between JavaScript and [`ticketing::bridge`]. JavaScript numbers each call, and the call, then
-//! its ticket, is stored under that number (`slots`). Acquires and releases arrive in batches
-//! (`submissions`). Promises, signals, error classes and disposal are implemented in `lib/`.
+//! It converts between JavaScript and [`ticketing::bridge`]. JavaScript names each call, and the bridge
+//! stores the call, then its ticket, under that name. Acquires and releases arrive in batches
+//! (`packets`). Promises, signals, error classes and disposal are implemented in `lib/`.
 //!
 //! Each Node environment (the main thread and each worker) has its own objects. When one exits, Node
 //! finalizes them, which is the only cleanup needed: requests are cancelled, tickets are released, and
@@ -21,9 +21,8 @@ mod fencing;
 mod grant;
 mod local_server;
 mod options;
+mod packets;
 mod settings;
-mod slots;
-mod submissions;
 mod telemetry;
 mod waker;
 mod warnings;

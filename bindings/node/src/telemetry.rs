@@ -1,7 +1,7 @@
 //! Telemetry events and log records, for `diagnostics_channel`.
 
 use napi_derive::napi;
-use ticketing::bridge::{Event, Record, Request};
+use ticketing::bridge::{Event, Record, Request, Slot};
 
 /// See [`Record`] for the fields.
 #[napi(object, object_from_js = false)]
@@ -15,8 +15,8 @@ pub struct TelemetryEvent {
     pub start_time: f64,
     /// Seconds.
     pub duration: f64,
-    /// The number of the acquire's call.
-    pub call: Option<u32>,
+    /// The name of the acquire's call.
+    pub call: Option<f64>,
     pub count: f64,
 }
 
@@ -30,10 +30,10 @@ impl From<Record> for TelemetryEvent {
     }
 }
 
-/// Makes the events of a request carry its call number, by which JavaScript finds the caller's async context.
+/// Makes the events of a request carry the name of its call, by which JavaScript finds the caller's async context.
 #[inline]
-pub(crate) fn numbered(request: Request, number: u32, is_subscribed: bool) -> Request {
-    if is_subscribed { request.with_context(&number.to_string()) } else { request }
+pub(crate) fn numbered(request: Request, slot: Slot, is_subscribed: bool) -> Request {
+    if is_subscribed { request.with_context(&slot.to_string()) } else { request }
 }
 
 /// A log record of the core.

@@ -100,7 +100,7 @@ impl Handle {
     }
 
     fn is_nested(&self) -> bool {
-        self.0.is_nested()
+        self.0.scopes() > 1
     }
 
     fn outcome(&self) -> Request {

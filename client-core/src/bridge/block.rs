@@ -7,7 +7,7 @@ use futures_util::FutureExt as _;
 use super::error::ErrorInfo;
 use super::handle::{Handle, Monitor, affected};
 use super::lock_info::describe;
-use super::queue::{self, Queue};
+use super::queue::{self, Event, Queue};
 use super::request::{Operation, Request};
 use crate::lease::holder::Holder;
 use crate::state::lifecycle::{EndKind, Lifecycle, Loss, NotEnded, Signal};
@@ -27,18 +27,34 @@ pub enum Ending {
 }
 
 impl Handle {
-    /// Reports a stop request and a loss to `queue`, each as an [`Event::Signal`](super::Event::Signal) under `tag`.
+    /// Reports a stop request and a loss to `queue`, each as an [`Event::Signal`] under `tag`.
     /// A release reports nothing, so there is nothing to withdraw.
     ///
     /// # Errors
     /// Those of [`signal`](Self::signal).
     pub fn subscribe(&self, queue: &Queue, tag: u64) -> Result<(), ErrorInfo> {
-        self.signal().map(|signal| signal.subscribe(queue, tag))
+        self.subscribe_weakly(Arc::downgrade(&queue.0), tag)
+    }
+
+    pub(super) fn subscribe_weakly(&self, queue: Weak<queue::Inner>, tag: u64) -> Result<(), ErrorInfo> {
+        let holder = self.watched()?;
+        let subscriber =
+            Subscriber { loss: Kept { is_loss_only: true, ..Kept::new(holder.clone()) }, queue, tag };
+        holder.before_signal(Box::new(move || {
+            if !subscriber.loss.is_lost_or_released() {
+                Arc::clone(&subscriber.loss.holder.shared).spawn(subscriber.run());
+            }
+        }));
+        Ok(())
     }
 
     /// The [loss](Monitor::loss) that the [signal](Self::signal) reports, or the error of its first use.
     #[must_use]
     pub fn loss(&self, is_loss_only: bool) -> Option<ErrorInfo> {
+        // Most checks find no signal, and need no monitor.
+        if self.watched().is_ok_and(|holder| holder.observe(|it| it.signal(is_loss_only)).is_none()) {
+            return None;
+        }
         self.signal().map_or_else(Some, |it| if is_loss_only { it.loss_only().loss() } else { it.loss() })
     }
 
@@ -60,6 +76,17 @@ impl Handle {
         Some(self.read(Lifecycle::revealed_loss)??.reason)
     }
 
+    /// Whether the locks have ended for good, and neither a signal nor a further [`end`](Self::end) has anything to
+    /// report. A binding can then drop the handle, although the program still has its ticket.
+    #[must_use]
+    pub fn is_finished(&self) -> bool {
+        self.read(|it| {
+            // A block that has released its locks after a stop request can still end as cancelled.
+            let may_be_cancelled = it.is_stop_requested() && it.end_kind() != Some(EndKind::Exit);
+            it.has_ended() && it.loss().or(it.outcome()).is_none() && !may_be_cancelled
+        }) == Some(true)
+    }
+
     /// Releases the locks; see [`Ticket::release`](crate::Ticket::release). A `hold` reports a loss as its last
     /// [`end`](Self::end) does, but also fails if the release is unconfirmed. The handle stops owning the locks
     /// immediately, and dropping the request releases them in the background.
@@ -75,7 +102,7 @@ impl Handle {
     ///
     /// Call it also if the block has released or detached its locks, because that release can be the only sign of a loss.
     pub fn end(&self, ending: Ending) -> Request {
-        if ending == Ending::Failed && !self.is_nested() {
+        if ending == Ending::Failed && self.scopes() <= 1 {
             self.request_stop();
         }
         let cancellation = (ending == Ending::Cancelled)
@@ -148,19 +175,6 @@ fn reported(holder: &Holder, loss: Option<Loss>) -> Request {
     holder.report(loss).map_or_else(|error| ErrorInfo::from(error).into(), |()| Request::done())
 }
 
-impl Monitor {
-    fn subscribe(&self, queue: &Queue, tag: u64) {
-        let Some(kept) = self.kept.get() else { return };
-        let subscriber = Subscriber { loss: kept.loss_only(), queue: Arc::downgrade(&queue.0), tag };
-        let stop = kept.clone();
-        kept.before_signal(Box::new(move || {
-            if !stop.is_lost_or_released() {
-                stop.clone().shared().spawn(subscriber.run(stop));
-            }
-        }));
-    }
-}
-
 /// Reports the loss when it is dropped, so that it also does if the client thread has exited.
 struct Subscriber {
     loss: Kept,
@@ -169,7 +183,8 @@ struct Subscriber {
 }
 
 impl Subscriber {
-    async fn run(self, stop: Kept) {
+    async fn run(self) {
+        let stop = Kept::new(self.loss.holder.clone());
         if stop.lost().await && !self.loss.is_lost() {
             self.signal();
         }
@@ -178,7 +193,7 @@ impl Subscriber {
 
     fn signal(&self) {
         if let Some(queue) = self.queue.upgrade() {
-            queue.signal(self.tag);
+            queue.report(Event::Signal { tag: self.tag });
         }
     }
 }

@@ -25,6 +25,8 @@ pub enum Output {
     /// The program has stalled since the grant of a `hold` arrived, so the call is pending again while the client renews
     /// that grant. It completes once more, in the same queue and under the same tag.
     Pending,
+    /// The key of a [try-lock](super::Request::skip_if_held) is held, so its block is skipped.
+    Skipped,
     /// The verified acquire was not granted and never will be.
     NotAcquired,
     /// A queue position.
@@ -267,6 +269,11 @@ impl Call {
             state: ForkGuard::new(Mutex::new(state)),
             completed: Condvar::new(),
         }))
+    }
+
+    /// Whether the unclaimed result is a success.
+    pub(super) fn has_succeeded(&self) -> bool {
+        self.state().is_some_and(|state| matches!(state.outcome, Some(Ok(_))))
     }
 
     pub(super) fn core(&self) -> Option<&Core> {

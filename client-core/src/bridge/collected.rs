@@ -27,8 +27,8 @@ pub(super) fn insert(core: &Core, locks: ForkGuard<Locks>) {
     if holder.acquisition.update(Lifecycle::collect) {
         return;
     }
-    let loss = Kept::new(holder).loss_only();
-    loss.clone().before_signal(Box::new(move || {
+    let loss = Kept::new(holder.clone()).loss_only();
+    holder.before_signal(Box::new(move || {
         loss.clone().shared().spawn(async move {
             // The signal precedes the close's own release of an idle ticket.
             if loss.lost().await && loss.loss_reason() == Some(LossReason::Closed) {

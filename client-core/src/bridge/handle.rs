@@ -218,10 +218,10 @@ impl Handle {
         self.read(Lifecycle::has_block) == Some(true)
     }
 
-    /// Whether more than one scope is open, so that the next [`end`](Self::end) leaves the locks held.
+    /// The number of open scopes. With more than one, the next [`end`](Self::end) leaves the locks held.
     #[must_use]
-    pub fn is_nested(&self) -> bool {
-        self.read(Lifecycle::scopes) > Some(1)
+    pub fn scopes(&self) -> usize {
+        self.read(Lifecycle::scopes).unwrap_or(0)
     }
 
     /// Whether auto-renewal has started, even if it has ended since.
@@ -244,11 +244,7 @@ impl Handle {
         if let Some(monitor) = self.0.signal.get() {
             return Ok(monitor);
         }
-        let holder = self.holder()?;
-        if !holder.acquisition.update(Lifecycle::watch) {
-            return Err(self.not_ended(NotEnded::NotOwned));
-        }
-        let kept = Kept { warning: self.0.warning.get().cloned(), ..Kept::new(holder.clone()) };
+        let kept = Kept { warning: self.0.warning.get().cloned(), ..Kept::new(self.watched()?.clone()) };
         Ok(self.0.signal.get_or_init(|| self.monitor_of(kept)))
     }
 
@@ -370,6 +366,16 @@ impl Handle {
 
     pub(super) fn holder(&self) -> Result<&Holder, ErrorInfo> {
         self.local().map(Locks::holder)
+    }
+
+    /// Enables the signals, unless the locks have ended before the first use of any.
+    pub(super) fn watched(&self) -> Result<&Holder, ErrorInfo> {
+        let holder = self.holder()?;
+        if holder.acquisition.update(Lifecycle::watch) {
+            Ok(holder)
+        } else {
+            Err(self.not_ended(NotEnded::NotOwned))
+        }
     }
 
     /// `None` in a forked child.

@@ -6,7 +6,8 @@
 //! |---|---|
 //! | [`Request::run`] | Blocks the calling thread. |
 //! | [`Request::submit`] | The [`Call`] can be awaited, or waited for with a timeout. |
-//! | [`Request::submit_to`], [`Batch`] | An [`Event`] in a [`Queue`], which wakes an event loop once per batch. |
+//! | [`Request::submit_to`] | An [`Event`] in a [`Queue`], which wakes an event loop once per batch. |
+//! | [`Slots::send`] | The same, for a language that names its calls and tickets by number. |
 //! | [`Request::submit_with`] | A callback on the client thread. |
 //!
 //! [`Call::claim`] returns the result. It is the only way to obtain a [`Handle`], and it rechecks the lease,
@@ -65,6 +66,8 @@ mod elector;
 mod client;
 mod table;
 
+mod slots;
+
 pub mod fencing;
 
 pub use ticketing_protocol::limits::LEASE_SECS;
@@ -80,7 +83,8 @@ pub use self::handle::{Handle, Monitor};
 pub use self::lock_info::LockInfo;
 pub use self::options::{OptionSource, OptionType};
 pub use self::queue::{Event, Queue};
-pub use self::request::{Batch, Request};
+pub use self::request::Request;
+pub use self::slots::{Packet, Slot, Slots};
 pub use self::table::Table;
 pub use self::telemetry::{Record, Subscription};
 pub use self::watch::Watch;

@@ -11,7 +11,7 @@ use std::{fmt, io, mem};
 
 use tracing::Level;
 
-use super::call::{Call, Sink};
+use super::call::{Call, Sink, Target};
 use super::error::Core;
 use super::reader::Reader;
 use crate::runtime::{Embedded, after_batch};
@@ -33,6 +33,11 @@ pub enum Event {
         tag: u64,
         /// The call.
         call: Call,
+    },
+    /// A [`Packet::End`](super::Packet::End) has succeeded, and its ticket is freed. There is nothing to claim.
+    Ended {
+        /// The slot of the call.
+        tag: u64,
     },
     /// A log record. See [`Queue::subscribe_to_logs`].
     Log {
@@ -203,6 +208,11 @@ impl Queue {
         self.0.open_state().is_none()
     }
 
+    /// The target of a call that completes in this queue under `tag`.
+    pub(super) fn target(&self, tag: u64) -> Target {
+        Target::Sink(Arc::clone(&self.0) as _, tag)
+    }
+
     /// Whether a request of this client may be deferred.
     pub(super) fn defers(&self, core: &Core) -> bool {
         let Some(mut state) = self.0.state() else { return false };
@@ -228,9 +238,10 @@ impl Inner {
         self.push(state, Event::Log { level, topic, message });
     }
 
-    pub(super) fn signal(self: &Arc<Self>, tag: u64) {
+    /// Adds an event that needs no cleanup if the queue is closed.
+    pub(super) fn report(self: &Arc<Self>, event: Event) {
         if let Some(state) = self.open_state() {
-            self.push(state, Event::Signal { tag });
+            self.push(state, event);
         }
     }
 

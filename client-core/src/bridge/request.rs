@@ -7,7 +7,7 @@ use futures_util::future::{self, BoxFuture, FutureExt as _};
 
 use super::args::{CheckedArgs, seconds};
 use super::call::{Call, Outcome, Output, Target, claim};
-use super::error::{Core, ErrorInfo};
+use super::error::{Core, ErrorCode, ErrorInfo};
 use super::handle::{Handle, Monitor, Origin};
 use super::queue::Queue;
 use super::requeue::Requeue;
@@ -22,7 +22,7 @@ use crate::runtime::{Here, WakePolicy};
 use crate::state::lifecycle::Lifecycle;
 use crate::system::threads::block_on;
 use crate::telemetry::with_context;
-use crate::{AcquireOptions, LossReason, Placement, Ticket, TicketBroker, TicketError, Verdict};
+use crate::{AcquireOptions, ErrorKind, LossReason, Placement, Ticket, TicketBroker, TicketError, Verdict};
 
 /// An operation that has not started. Invalid arguments are reported as its result, like any other failure.
 #[must_use = "a request does nothing until it is run or submitted"]
@@ -212,6 +212,15 @@ impl Request {
         })
     }
 
+    /// Makes an acquire a try-lock, whose result is [`Output::Skipped`] if the key stays held. Any other failure, such as
+    /// an outage, is still an error. Attach a [context](Self::with_context) first.
+    pub fn skip_if_held(self) -> Self {
+        self.map(|outcome| match outcome {
+            Err(error) if error.code() == ErrorCode::Kind(ErrorKind::Timeout) => Ok(Output::Skipped),
+            outcome => outcome,
+        })
+    }
+
     /// Returns the request, unless it has already failed.
     ///
     /// # Errors
@@ -253,9 +262,12 @@ impl Request {
 
     /// Starts the request, and reports its completion to `queue` under `tag`.
     pub fn submit_to(self, queue: &Queue, tag: u64) -> Call {
-        self.submit_by(target(queue, tag), |core| {
-            if queue.defers(core) { WakePolicy::Soon } else { WakePolicy::Now }
-        })
+        self.submit_for(queue.target(tag), queue)
+    }
+
+    /// Starts the request, unless a batch of `queue` defers it.
+    pub(super) fn submit_for(self, target: Target, queue: &Queue) -> Call {
+        self.submit_by(target, |core| if queue.defers(core) { WakePolicy::Soon } else { WakePolicy::Now })
     }
 
     /// Starts the request, and calls `callback` exactly once on the client thread. It may run before this
@@ -319,10 +331,6 @@ impl Request {
     }
 }
 
-fn target(queue: &Queue, tag: u64) -> Target {
-    Target::Sink(Arc::clone(&queue.0) as _, tag)
-}
-
 impl fmt::Debug for Request {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let outcome = if let Work::Finished(outcome) = &self.0 { Some(outcome) } else { None };
@@ -333,7 +341,7 @@ impl fmt::Debug for Request {
 /// Requests that are handed to the client thread together, when the batch is dropped.
 ///
 /// This is cheaper than [`Queue::start_batch`], for a binding that already has its requests in a list.
-pub struct Batch(Vec<Job>);
+pub(super) struct Batch(Vec<Job>);
 
 impl Default for Batch {
     fn default() -> Self {
@@ -343,9 +351,9 @@ impl Default for Batch {
 }
 
 impl Batch {
-    /// Like [`Request::submit_to`], but the request starts with the rest of the batch.
-    pub fn submit_to(&mut self, request: Request, queue: &Queue, tag: u64) -> Call {
-        let (call, job) = request.into_job(target(queue, tag));
+    /// Adds a request, which starts with the rest of the batch.
+    pub(super) fn submit(&mut self, request: Request, target: Target) -> Call {
+        let (call, job) = request.into_job(target);
         if let Some(job) = job {
             if self
                 .0
@@ -370,12 +378,6 @@ impl Drop for Batch {
     }
 }
 
-impl fmt::Debug for Batch {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Batch").field("len", &self.0.len()).finish()
-    }
-}
-
 /// A submitted request on its way to the client thread.
 struct Job {
     operation: Operation,
@@ -397,7 +399,7 @@ impl Job {
         };
         if call.park(Box::new(|here| self.start(here))) {
             let call = call.clone();
-            kept.before_signal(Box::new(move || call.unpark()));
+            kept.holder.before_signal(Box::new(move || call.unpark()));
         } else {
             call.unpark();
         }

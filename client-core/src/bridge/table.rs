@@ -37,6 +37,19 @@ impl<T> Table<T> {
         id
     }
 
+    /// Stores an object under an ID that the caller has chosen, in a table that never uses [`insert`](Self::insert).
+    pub(super) fn put(&self, id: u64, object: T) {
+        drop(self.with_shard(id, |shard| shard.insert(id, object)));
+    }
+
+    /// Returns a clone of every object, with its ID.
+    pub(super) fn entries(&self) -> Vec<(u64, T)>
+    where
+        T: Clone,
+    {
+        self.0.iter().flat_map(|shard| shard.with(|shard| shard.clone())).collect()
+    }
+
     /// Returns a clone of the object.
     pub fn get(&self, id: u64) -> Option<T>
     where

@@ -55,6 +55,14 @@ impl Holder {
         self.acquisition.update(Lifecycle::watch);
         Kept::new(self.clone())
     }
+
+    /// Runs `job` before [`lost`](Kept::lost) would return.
+    pub(crate) fn before_signal(&self, job: DeferredJob) {
+        match self.acquisition.read(Lifecycle::loss_time) {
+            Some(loss_time) => defer(self, loss_time, job),
+            None => job(),
+        }
+    }
 }
 
 impl Kept {
@@ -118,14 +126,6 @@ impl Kept {
 
     pub(crate) fn request_stop(&self) {
         self.holder.acquisition.update(Lifecycle::request_stop);
-    }
-
-    /// Runs `job` before [`lost`](Kept::lost) would return.
-    pub(crate) fn before_signal(&self, job: DeferredJob) {
-        match self.holder.acquisition.read(Lifecycle::loss_time) {
-            Some(loss_time) => defer(&self.holder, loss_time, job),
-            None => job(),
-        }
     }
 
     /// Whether a loss or the release was reported. It does not read the clock.

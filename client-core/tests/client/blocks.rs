@@ -7,8 +7,8 @@ use ticketing_protocol::Extensions;
 use tokio::time::sleep;
 
 use crate::common::lock_server::{Behaviour, LockServer};
-use crate::common::simulated::{assert_took, builder, timed};
 use crate::common::secs;
+use crate::common::simulated::{assert_took, builder, timed};
 use crate::event_loops::{granted, outcome};
 
 fn start_with(behaviour: Behaviour) -> (LockServer, Client) {

@@ -5,8 +5,8 @@ use std::thread;
 use std::time::Instant;
 
 use ticketing::bridge::{
-    AcquireArgs, Batch, Call, CampaignArgs, Client, Config, Ending, ErrorCode, ErrorInfo, Event, Handle,
-    Output, Queue, Table, block_on,
+    AcquireArgs, Call, CampaignArgs, Client, Config, Ending, ErrorCode, ErrorInfo, Event, Handle, Output,
+    Packet, Queue, Slots, Table, block_on,
 };
 use ticketing::{ErrorKind, LossReason};
 use ticketing_test_support::{Server, free_addr};
@@ -211,11 +211,11 @@ fn a_cancelled_release_continues() {
     let (server, client) = start();
     let ticket = handle(acquire(&client, "a").run());
     let grant = handle(acquire(&client, "b").run()).take_grants().unwrap().remove(0);
-    let (queue, mut batch) = (Queue::new(), Batch::default());
+    let queue = Queue::new();
+    let start = |slot, request| [Packet::Start { slot, request }, Packet::Cancel { slot }];
     // Cancelled before the client thread has seen them.
-    batch.submit_to(ticket.release(), &queue, 0).cancel();
-    batch.submit_to(client.release(grant.key, grant.token), &queue, 1).cancel();
-    drop(batch);
+    let packets = [start(0, ticket.release()), start(1, client.release(grant.key, grant.token))];
+    Slots::new(&queue).send_all(packets.into_iter().flatten());
     take(&queue, 2);
     eventually(|| server.is_clean());
 }

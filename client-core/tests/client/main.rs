@@ -34,6 +34,7 @@ mod releases;
 mod renewals;
 mod sections;
 mod shares;
+mod slots;
 mod stalls;
 mod telemetry;
 mod timeouts;

@@ -81,3 +81,24 @@ fn every_directory_has_a_place_in_the_order() {
         }
     }
 }
+
+#[test]
+fn the_files_of_the_c_binding_import_each_other_without_a_cycle() {
+    let source = Path::new(ROOT).join("bindings/c/src");
+    let module = |file: PathBuf| {
+        let name = file.file_stem().unwrap().to_str().unwrap().to_owned();
+        // Unlike `imports`, this includes the tests of a file.
+        let text = fs::read_to_string(&file).unwrap();
+        let paths = text.split("crate::").skip(1);
+        let used = paths.flat_map(|path| words(path.split([':', ';']).next().unwrap()).map(str::to_owned));
+        (name, used.collect::<Vec<_>>())
+    };
+    let mut left: Vec<_> = files(&source).into_iter().map(module).collect();
+    // Remove the files that import no remaining one, until only cycles and their importers are left.
+    while let Some(index) =
+        left.iter().position(|(_, used)| left.iter().all(|(name, _)| !used.contains(name)))
+    {
+        left.swap_remove(index);
+    }
+    assert!(left.is_empty(), "{:?}", left.iter().map(|(name, _)| name).collect::<Vec<_>>());
+}

@@ -14,8 +14,6 @@ package native
 // These let a request and its event stay on the stack.
 #cgo noescape ticketing_execute
 #cgo nocallback ticketing_execute
-#cgo noescape ticketing_submit
-#cgo nocallback ticketing_submit
 
 #include <ticketing.h>
 */
@@ -34,8 +32,6 @@ import (
 // Handles are IDs that are never reused. Using one after it was freed is an error, not undefined behaviour.
 type (
 	Broker  uint64
-	Ticket  uint64
-	Call    uint64
 	Details uint64
 	Elector uint64
 )
@@ -47,30 +43,30 @@ const (
 	OpAcquire      Op = C.TICKETING_OP_ACQUIRE
 	OpAcquireAll   Op = C.TICKETING_OP_ACQUIRE_ALL
 	OpAdopt        Op = C.TICKETING_OP_ADOPT
-	OpRelease      Op = C.TICKETING_OP_RELEASE
 	OpReleaseToken Op = C.TICKETING_OP_RELEASE_TOKEN
-	OpExit         Op = C.TICKETING_OP_EXIT
-	OpRenew        Op = C.TICKETING_OP_RENEW
-	OpKeep         Op = C.TICKETING_OP_KEEP
-	OpWaitLost     Op = C.TICKETING_OP_WAIT_LOST
 	OpVerify       Op = C.TICKETING_OP_VERIFY
-	OpPlace        Op = C.TICKETING_OP_PLACE
 	OpWaitReady    Op = C.TICKETING_OP_WAIT_READY
-	OpCheck        Op = C.TICKETING_OP_CHECK
-	OpEnter        Op = C.TICKETING_OP_ENTER
-	OpIsLost       Op = C.TICKETING_OP_IS_LOST
-	OpSetLimit     Op = C.TICKETING_OP_SET_LIMIT
 	OpCampaign     Op = C.TICKETING_OP_CAMPAIGN
 	OpStatus       Op = C.TICKETING_OP_STATUS
 	OpWatch        Op = C.TICKETING_OP_WATCH
-	OpLossOnly     Op = C.TICKETING_OP_LOSS_ONLY
-	OpWaitLossOnly Op = C.TICKETING_OP_WAIT_LOSS_ONLY
 	OpElectorOpen  Op = C.TICKETING_OP_ELECTOR_OPEN
 	OpElectorStart Op = C.TICKETING_OP_ELECTOR_START
 	OpElectorNext  Op = C.TICKETING_OP_ELECTOR_NEXT
+	OpEnd          Op = C.TICKETING_OP_SLOT_END
+	OpRenew        Op = C.TICKETING_OP_SLOT_RENEW
+	OpPlace        Op = C.TICKETING_OP_SLOT_PLACE
+)
 
-	OpReleaseInBlock Op = C.TICKETING_OP_RELEASE_IN_BLOCK
-	OpDetachInBlock  Op = C.TICKETING_OP_DETACH_IN_BLOCK
+// Mode selects a variant of an operation.
+type Mode int
+
+const (
+	EndRelease   Mode = C.TICKETING_END_RELEASE
+	EndReturned  Mode = C.TICKETING_END_RETURNED
+	EndFailed    Mode = C.TICKETING_END_FAILED
+	EndCancelled Mode = C.TICKETING_END_CANCELLED
+	SkipIfHeld   Mode = C.TICKETING_SKIP_IF_HELD // for OpAcquire
+	SetLimit     Mode = 1                        // for OpPlace
 )
 
 // Acquires reports whether the operation has an acquire record.
@@ -82,8 +78,8 @@ func (op Op) Acquires() bool {
 type Request struct {
 	Op       Op
 	Broker   Broker
-	Ticket   Ticket
-	Call     Call
+	Mode     Mode
+	Target   Name // of the ticket or the call
 	Details  Details
 	Elector  Elector
 	Key      string
@@ -103,7 +99,8 @@ type Request struct {
 // Result is the outcome of a request. The receiver owns its handles.
 type Result struct {
 	Failure        *Failure
-	Ticket         Ticket
+	Ticket         Ticket // valid if LockCount is positive
+	IsEnded        bool   // whether an OpEnd has freed its ticket
 	Elector        Elector
 	First          Grant // without Key and Remaining; for a status, only the leader's Token
 	LockCount      int
@@ -160,12 +157,15 @@ func leave(struct{}) {
 	}
 }
 
-// Execute runs a request that does not block.
-func (r *Request) Execute() Result {
+// Execute runs a request that does not block, and needs no slot.
+func (r *Request) Execute() Result { return r.execute(C.ticketing_slots{}, 0) }
+
+func (r *Request) execute(slots C.ticketing_slots, tag Name) Result {
 	defer leave(enter())
 	var pinner runtime.Pinner
 	defer pinner.Unpin()
 	request := r.encode(&pinner)
+	request.slots, request.tag = slots, C.uint64_t(tag)
 	event := execute(&request)
 	return decode(&event)
 }
@@ -182,8 +182,8 @@ func (r *Request) encode(pinner *runtime.Pinner) C.ticketing_request {
 		size:      C.sizeof_ticketing_request,
 		operation: C.int(r.Op),
 		broker:    r.Broker.c(),
-		ticket:    r.Ticket.c(),
-		call:      C.ticketing_call{id: C.uint64_t(r.Call)},
+		mode:      C.int(r.Mode),
+		target:    C.uint64_t(r.Target),
 		details:   C.ticketing_details{id: C.uint64_t(r.Details)},
 		elector:   r.Elector.c(),
 		token:     C.uint64_t(r.Token),
@@ -244,7 +244,6 @@ func decode(event *C.ticketing_event) Result {
 	first := decodeGrant(event.token, event.owner, event.has_domain, &event.domain)
 	first.Share = decodeShare(event.generation, event.slot, event.share_limit)
 	return Result{
-		Ticket:    Ticket(event.ticket.id),
 		Elector:   Elector(event.elector.id),
 		First:     first,
 		LockCount: int(event.lock_count),
@@ -266,9 +265,27 @@ func decodeShare(generation C.uint64_t, slot, limit C.uint16_t) Share {
 func decodeGrant(token, owner C.uint64_t, hasDomain C.int, domain *[16]C.uint8_t) Grant {
 	grant := Grant{Token: uint64(token), Owner: uint64(owner)}
 	if hasDomain != 0 {
-		grant.Domain = hex.EncodeToString((*[16]byte)(unsafe.Pointer(domain))[:])
+		grant.Domain = formatDomain(*(*[16]byte)(unsafe.Pointer(domain)))
 	}
 	return grant
+}
+
+type formattedDomain struct {
+	bytes [16]byte
+	text  string
+}
+
+// lastDomain saves the allocations for the domain of nearly every grant.
+var lastDomain atomic.Pointer[formattedDomain]
+
+func formatDomain(bytes [16]byte) string {
+	last := lastDomain.Load()
+	if last == nil || last.bytes != bytes {
+		last = &formattedDomain{bytes: bytes}
+		last.text = hex.EncodeToString(last.bytes[:])
+		lastDomain.Store(last)
+	}
+	return last.text
 }
 
 // takeFailure copies an error, and frees its handle unless a verify needs it.
@@ -303,12 +320,6 @@ func takeFailure(details C.ticketing_details) *Failure {
 // Free frees the details.
 func (d Details) Free() { C.ticketing_details_free(C.ticketing_details{id: C.uint64_t(d)}) }
 
-// Cancel cancels the call, unless it has completed. Its result is delivered either way.
-func (c Call) Cancel() {
-	defer leave(enter())
-	C.ticketing_cancel(C.ticketing_call{id: C.uint64_t(c)})
-}
-
 func (e Elector) c() C.ticketing_elector { return C.ticketing_elector{id: C.uint64_t(e)} }
 
 // Stop withdraws a standby or signals the running term, without blocking.
@@ -321,64 +332,6 @@ func (e Elector) Free() { C.ticketing_elector_free(e.c()) }
 func (e Elector) Token() uint64 {
 	defer leave(enter())
 	return uint64(C.ticketing_elector_token(e.c()))
-}
-
-func (t Ticket) c() C.ticketing_ticket { return C.ticketing_ticket{id: C.uint64_t(t)} }
-
-// Abandon undoes an acquire or adoption whose work never starts.
-func (t Ticket) Abandon() {
-	defer leave(enter())
-	C.ticketing_ticket_abandon(t.c())
-}
-
-// Collected frees the handle of a garbage-collected ticket, without releasing its locks.
-func (t Ticket) Collected() {
-	(&Request{Op: C.TICKETING_OP_COLLECTED, Ticket: t}).Execute()
-}
-
-// IsNested reports whether more than one block is running.
-func (t Ticket) IsNested() bool {
-	defer leave(enter())
-	return C.ticketing_ticket_is_nested(t.c()) != 0
-}
-
-// Remaining returns the shortest remaining lease, or 0 if the ticket was freed.
-func (t Ticket) Remaining() time.Duration {
-	defer leave(enter())
-	return decodeSeconds(C.ticketing_ticket_remaining(t.c()))
-}
-
-// ShouldStop reads the clock, and reports a loss, a stop request or a release.
-func (t Ticket) ShouldStop() bool {
-	defer leave(enter())
-	return C.ticketing_should_stop(t.c()) != 0
-}
-
-// RequestStop signals the ticket's monitors. It does nothing if the ticket was freed.
-func (t Ticket) RequestStop() {
-	defer leave(enter())
-	C.ticketing_request_stop(t.c())
-}
-
-// Grants returns the ticket's count locks, and optionally detaches them. It returns nil if the ticket was freed.
-func (t Ticket) Grants(count int, detach bool) []Grant {
-	defer leave(enter())
-	buffer := make([]C.ticketing_grant, count)
-	buffer[0].size = C.sizeof_ticketing_grant
-	var status C.int
-	if detach {
-		status = C.ticketing_ticket_detach_all(t.c(), &buffer[0], C.size_t(count), new(C.size_t))
-	} else {
-		status = C.ticketing_ticket_info_all(t.c(), &buffer[0], C.size_t(count), new(C.size_t))
-	}
-	if status != C.TICKETING_OK {
-		return nil
-	}
-	grants := make([]Grant, count)
-	for i := range buffer {
-		grants[i] = copyGrant(&buffer[i])
-	}
-	return grants
 }
 
 // ParseGrant parses the JSON form of a grant.

@@ -24,16 +24,21 @@ func (op Op) IsElection() bool { return op == OpCampaign || op == OpElectorOpen 
 func (r *Request) SetOptions(options Options) (ok bool) {
 	switch {
 	case r.Op.IsElection():
-		r.campaignOptions, ok = withOptions(campaignDefaults, options)
+		r.campaignOptions, ok = withOptions(&campaignDefaults, options)
 	case r.IsHold:
-		r.acquireOptions, ok = withOptions(holdDefaults, options)
+		r.acquireOptions, ok = withOptions(&holdDefaults, options)
 	default:
-		r.acquireOptions, ok = withOptions(acquireDefaults, options)
+		r.acquireOptions, ok = withOptions(&acquireDefaults, options)
 	}
 	return ok
 }
 
-func withOptions[T any](fields T, options Options) (*T, bool) {
+func withOptions[T any](defaults *T, options Options) (*T, bool) {
+	// A global needs neither an allocation nor a pin.
+	if len(options) == 0 {
+		return defaults, true
+	}
+	fields := *defaults
 	for name, value := range options {
 		if value == true {
 			value = 1

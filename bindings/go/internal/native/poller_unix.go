@@ -45,8 +45,8 @@ func (q *Queue) read() {
 	q.deliver(b, 0) // The log records of the shutdown.
 }
 
-// free stops the reader and frees the queue.
-func (q *Queue) free() {
+// Close stops the reader and frees the queue.
+func (q *Queue) Close() {
 	q.poller.Close()
 	q.reader.Wait()
 	C.ticketing_queue_free(q.handle)

@@ -15,8 +15,8 @@ func (q *Queue) read() {
 	}
 }
 
-// free frees the queue, which stops the reader.
-func (q *Queue) free() {
+// Close frees the queue, which stops the reader.
+func (q *Queue) Close() {
 	q.deliver(newBatch(), 0) // The log records of the shutdown.
 	C.ticketing_queue_free(q.handle)
 	q.reader.Wait()
