@@ -179,7 +179,7 @@ fn claim(args: &mut Args<'_>, reply: Reply) -> Result<Reply> {
         Output::Position(position) => reply.put(u64::from(position.place)).put(u64::from(position.waiters)),
         Output::Status(status) => reply.put(status),
         Output::Lost(loss) => put_error(reply, &loss),
-        Output::Done | Output::NotAcquired => reply,
+        Output::Done | Output::NotAcquired | Output::Skipped => reply,
         Output::Pending | _ => return Err(malformed("output")),
     })
 }

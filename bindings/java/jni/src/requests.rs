@@ -16,6 +16,7 @@ pub(crate) fn read(args: &mut Args<'_>) -> Result<Request> {
             let context: String = args.get("context")?;
             read(args)?.with_context(&context)
         }
+        "skip_if_held" => read(args)?.skip_if_held(),
         "acquire" => client(args)?.acquire(args.get("key")?, args.get("options")?),
         "acquire_unbounded" => client(args)?.acquire_unbounded(args.get("key")?, args.get("options")?),
         "acquire_all" => client(args)?.acquire_all(args.get("key")?, args.get("options")?),
@@ -39,6 +40,7 @@ pub(crate) fn read(args: &mut Args<'_>) -> Result<Request> {
         // The exit needs the handle, because the outcome of this release can be the only sign of a loss.
         "release" => handle(args, Table::get)?.release(),
         "exit" => handle(args, Table::remove)?.end(Ending::Returned),
+        "exit_failed" => handle(args, Table::remove)?.end(Ending::Failed),
         "lost" => handle(args, Table::get)?.outcome_monitor()?.lost(),
         "loss_only" => handle(args, Table::get)?.outcome_monitor()?.loss_only().lost(),
         "next_term" => args.get::<Elector>("elector")?.next(),

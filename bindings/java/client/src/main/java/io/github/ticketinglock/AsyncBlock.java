@@ -42,7 +42,7 @@ final class AsyncBlock<H extends LockHandle, T extends @Nullable Object> {
             onEnd.run();
             return;
         }
-        LockHandle.Scope scope = locks.scope();
+        locks.scope();
         result.whenComplete((value, error) -> locks.requestStop());
         CompletionStage<T> stage;
         try {
@@ -50,19 +50,16 @@ final class AsyncBlock<H extends LockHandle, T extends @Nullable Object> {
         } catch (Throwable error) {
             stage = CompletableFuture.failedFuture(error);
         }
-        stage.whenComplete((value, error) -> end(locks, scope, value, error));
+        stage.whenComplete((value, error) -> end(locks, value, error));
     }
 
-    private void end(H locks, LockHandle.Scope scope, @Nullable T value, @Nullable Throwable error) {
+    private void end(H locks, @Nullable T value, @Nullable Throwable error) {
         Object content = DeferredResults.unwrap(value);
         if (DeferredResults.mayBePending(content)) {
             finish(null, DeferredResults.reject(locks, content));
             return;
         }
-        if (error != null) {
-            locks.requestStop();
-        }
-        scope.closeAsync().whenComplete((released, loss) -> finish(value, error == null ? loss : error));
+        locks.exitAsync(error != null).whenComplete((released, loss) -> finish(value, error == null ? loss : error));
     }
 
     private void finish(@Nullable T value, @Nullable Throwable error) {

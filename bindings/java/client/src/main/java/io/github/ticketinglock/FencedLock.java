@@ -136,7 +136,7 @@ public final class FencedLock implements Lock {
         hold.counts.compute(options.mode(), (mode, count) -> count > 1 ? count - 1 : null);
         if (hold.counts.isEmpty()) {
             hold.unregister();
-            if (!hold.ticket.exit()) {
+            if (!hold.ticket.exit(false)) {
                 hold.ticket.checkHeld();
             }
         }

@@ -3,6 +3,7 @@ package io.github.ticketinglock;
 import static java.util.Objects.requireNonNull;
 
 import io.github.ticketinglock.internal.DeferredResults;
+import io.github.ticketinglock.internal.Endings;
 import io.github.ticketinglock.internal.TimeLimits;
 import java.lang.ref.Reference;
 import java.time.Duration;
@@ -36,6 +37,7 @@ import org.jspecify.annotations.Nullable;
 public abstract sealed class LockHandle implements AutoCloseable permits Ticket, Tickets {
     static {
         DeferredResults.register(locks -> ((LockHandle) locks).letExpire());
+        Endings.register((locks, hasFailed) -> ((LockHandle) locks).exitAsync(hasFailed));
         TimeLimits.register((locks, upTo, lease) -> ((LockHandle) locks).replaceKeep(upTo, lease));
     }
 
@@ -48,7 +50,6 @@ public abstract sealed class LockHandle implements AutoCloseable permits Ticket,
     /** The pending futures of {@link #onLoss}. */
     private final Set<CompletableFuture<TicketException>> stopSignals = ConcurrentHashMap.newKeySet();
 
-    private volatile boolean isStopRequested;
     private volatile @Nullable Runnable onFirstUse;
     private volatile boolean hasDefaultLimit;
 
@@ -59,12 +60,12 @@ public abstract sealed class LockHandle implements AutoCloseable permits Ticket,
         /** Ends the block, as {@link LockHandle#close} does outside a scope. */
         @Override
         public void close() {
-            exit();
+            exit(false);
         }
 
         /** The asynchronous form of {@link #close}. */
         public CompletableFuture<@Nullable Void> closeAsync() {
-            return exitAsync();
+            return exitAsync(false);
         }
     }
 
@@ -149,7 +150,6 @@ public abstract sealed class LockHandle implements AutoCloseable permits Ticket,
      */
     public void requestStop() {
         Native.call("request_stop", handle);
-        isStopRequested = true;
     }
 
     /**
@@ -251,13 +251,13 @@ public abstract sealed class LockHandle implements AutoCloseable permits Ticket,
     @Override
     public void close() {
         if (!hasScope.get()) {
-            exit();
+            exit(false);
         }
     }
 
     /** The asynchronous form of {@link #close}. */
     public CompletableFuture<@Nullable Void> closeAsync() {
-        return hasScope.get() ? CompletableFuture.completedFuture(null) : exitAsync();
+        return hasScope.get() ? CompletableFuture.completedFuture(null) : exitAsync(false);
     }
 
     /**
@@ -307,12 +307,16 @@ public abstract sealed class LockHandle implements AutoCloseable permits Ticket,
     }
 
     /** Ends the block, even in a scope. Returns false if the locks have already ended. */
-    boolean exit() {
+    boolean exit(boolean hasFailed) {
         boolean isOwned = handle.disown();
         if (isOwned) {
-            exitCall().join();
+            exitCall(hasFailed).join();
         }
         return isOwned;
+    }
+
+    CompletableFuture<@Nullable Void> exitAsync(boolean hasFailed) {
+        return handle.disown() ? exitCall(hasFailed).submit() : CompletableFuture.completedFuture(null);
     }
 
     /**
@@ -373,20 +377,22 @@ public abstract sealed class LockHandle implements AutoCloseable permits Ticket,
         }
     }
 
-    private CompletableFuture<@Nullable Void> exitAsync() {
-        return handle.disown() ? exitCall().submit() : CompletableFuture.completedFuture(null);
-    }
-
     /** Delivers a stop request first: an executor could otherwise deliver it after the next holder has started. */
-    private Call<@Nullable Void> exitCall() {
-        if (isStopRequested && !stopSignals.isEmpty()) {
+    private Call<@Nullable Void> exitCall(boolean hasFailed) {
+        if (!stopSignals.isEmpty()) {
+            if (hasFailed) {
+                requestStop();
+            }
             try {
                 checkHeld();
             } catch (TicketException stop) {
-                stopSignals.forEach(signal -> signal.complete(stop));
+                // After a release, the error has no reason, and the core decides the result of the futures.
+                if (stop.lossReason() != null) {
+                    stopSignals.forEach(signal -> signal.complete(stop));
+                }
             }
         }
-        return context.run("exit", identity());
+        return context.run(hasFailed ? "exit_failed" : "exit", identity());
     }
 
     private void markUsed() {

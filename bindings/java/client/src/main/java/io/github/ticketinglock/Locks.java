@@ -71,20 +71,24 @@ public final class Locks {
 
     /** Runs the block that a blocking acquire has started. */
     static <T extends @Nullable Object, E extends Exception> T run(LockHandle locks, Work<T, E> work) throws E {
-        LockHandle.Scope scope = locks.scope();
-        try (scope) {
-            try {
-                T result = work.run();
-                Object value = DeferredResults.unwrap(result);
-                // Holding the lock for a future would block one that acquires the same lock.
-                if (DeferredResults.mayBePending(value)) {
-                    throw DeferredResults.reject(locks, value);
-                }
-                return result;
-            } catch (Throwable error) {
-                locks.requestStop();
-                throw error;
+        locks.scope();
+        T result;
+        try {
+            result = work.run();
+            Object value = DeferredResults.unwrap(result);
+            // Holding the lock for a future would block one that acquires the same lock.
+            if (DeferredResults.mayBePending(value)) {
+                throw DeferredResults.reject(locks, value);
             }
+        } catch (Throwable error) {
+            try {
+                locks.exit(true);
+            } catch (RuntimeException | Error loss) {
+                error.addSuppressed(loss);
+            }
+            throw error;
         }
+        locks.exit(false);
+        return result;
     }
 }

@@ -3,6 +3,7 @@ package io.github.ticketinglock;
 import static java.util.Objects.requireNonNull;
 
 import io.github.ticketinglock.TicketException.Kind;
+import io.github.ticketinglock.internal.HoldPreset;
 import io.github.ticketinglock.internal.PendingHold;
 import io.github.ticketinglock.internal.TrackedBlock;
 import java.nio.file.Path;
@@ -40,8 +41,8 @@ import org.jspecify.annotations.Nullable;
  */
 public final class TicketBroker implements AutoCloseable {
     static {
-        PendingHold.register((broker, keys, options, block) ->
-                ((TicketBroker) broker).submitHold(keys, (AcquireOptions) options, block));
+        PendingHold.register((broker, keys, options, preset, block) ->
+                ((TicketBroker) broker).submitHold(keys, (AcquireOptions) preset.apply(options), preset, block));
     }
 
     private final NativeRef client;
@@ -489,11 +490,14 @@ public final class TicketBroker implements AutoCloseable {
         return new AsyncBlock<H, T>(locks -> work.start(tracked.start(locks)), tracked::close).runAfter(acquire);
     }
 
-    private PendingHold submitHold(Object keys, AcquireOptions preset, Object block) {
+    private PendingHold submitHold(Object keys, AcquireOptions options, HoldPreset preset, Object block) {
         SpringHolds.check(block.getClass());
+        if (preset == HoldPreset.TRY_HOLD) {
+            return optionalCall("acquire", (String) keys, options).submitUnclaimed();
+        }
         Call<?> call = keys instanceof Collection<?> all
-                ? acquireAllCall(all.stream().map(String.class::cast).toList(), preset)
-                : acquireCall((String) keys, preset);
+                ? acquireAllCall(all.stream().map(String.class::cast).toList(), options)
+                : acquireCall((String) keys, options);
         return call.submitUnclaimed();
     }
 
@@ -508,9 +512,8 @@ public final class TicketBroker implements AutoCloseable {
 
     /** Creates an acquire whose result is empty after a timeout. */
     Call<Optional<Ticket>> optionalCall(String request, String key, AcquireOptions options) {
-        return context.call(Ticket::new, traced(request), client, requireNonNull(key, "key"), values(options))
-                .map(Optional::of)
-                .recover(Kind.TIMEOUT, Optional.empty());
+        requireNonNull(key, "key");
+        return context.call(Ticket::readOptional, "skip_if_held", traced(request), client, key, values(options));
     }
 
     private Call<Ticket> acquireCall(String key, AcquireOptions options) {

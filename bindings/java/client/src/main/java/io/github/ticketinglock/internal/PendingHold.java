@@ -9,7 +9,7 @@ import org.jspecify.annotations.Nullable;
  * its coroutine resumes. A hung dispatcher then cannot keep a lock.
  *
  * @param completed completes normally when there is a result or an error to claim
- * @param claim returns the {@code LockHandle} and starts its block, or throws the error
+ * @param claim returns the {@code LockHandle} and starts its block, or throws. A try-lock returns an {@code Optional}.
  * @param cancel leaves the queue, or releases an unclaimed grant
  */
 public record PendingHold(CompletableFuture<@Nullable Void> completed, Supplier<?> claim, Runnable cancel) {
@@ -18,7 +18,7 @@ public record PendingHold(CompletableFuture<@Nullable Void> completed, Supplier<
     /** The implementation of {@link #start}. */
     public interface Starter {
         /** See {@link PendingHold#start}. */
-        PendingHold start(Object broker, Object keys, Object options, Object block);
+        PendingHold start(Object broker, Object keys, Object options, HoldPreset preset, Object block);
     }
 
     /** Called by the initializer of {@code TicketBroker}, so before any client exists. */
@@ -30,7 +30,7 @@ public record PendingHold(CompletableFuture<@Nullable Void> completed, Supplier<
      * Acquires a key or a collection of keys, with a {@code TicketBroker} and {@code AcquireOptions}. The block only
      * identifies the call site.
      */
-    public static PendingHold start(Object broker, Object keys, Object options, Object block) {
-        return starter.start(broker, keys, options, block);
+    public static PendingHold start(Object broker, Object keys, Object options, HoldPreset preset, Object block) {
+        return starter.start(broker, keys, options, preset, block);
     }
 }

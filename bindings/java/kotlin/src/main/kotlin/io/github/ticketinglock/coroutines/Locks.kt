@@ -8,6 +8,7 @@ import io.github.ticketinglock.TicketBroker
 import io.github.ticketinglock.TicketException
 import io.github.ticketinglock.Tickets
 import io.github.ticketinglock.internal.DeferredResults
+import io.github.ticketinglock.internal.Endings
 import io.github.ticketinglock.internal.HoldPreset
 import io.github.ticketinglock.internal.PendingHold
 import java.util.Optional
@@ -74,23 +75,15 @@ public suspend fun <T> TicketBroker.tryHold(
     key: String,
     options: AcquireOptions = AcquireOptions.defaults(),
     block: suspend CoroutineScope.(Ticket) -> T,
-): T? {
-    val ticket =
-        try {
-            awaitHold<Ticket>(key, options, HoldPreset.TRY_HOLD, block)
-        } catch (error: TicketException) {
-            if (error.kind() == TicketException.Kind.TIMEOUT) return null else throw error
-        }
-    return runUnder(ticket, block)
-}
+): T? = awaitHold<Optional<Ticket>>(key, options, HoldPreset.TRY_HOLD, block).getOrNull()?.let { runUnder(it, block) }
 
-private suspend inline fun <reified H : LockHandle> TicketBroker.awaitHold(
+private suspend inline fun <reified H> TicketBroker.awaitHold(
     keys: Any,
     options: AcquireOptions,
     preset: HoldPreset,
     block: Any,
 ): H {
-    val pending = PendingHold.start(this, keys, preset.apply(options), block)
+    val pending = PendingHold.start(this, keys, options, preset, block)
     try {
         pending.completed().await()
         // `await` ignores cancellation if the future is already complete.
@@ -154,13 +147,12 @@ private suspend fun <H : LockHandle, T> runUnder(
     block: suspend CoroutineScope.(H) -> T,
     isTerm: Boolean = false,
 ): T {
-    val scope =
-        try {
-            locks.enterScope()
-        } catch (error: TicketException) {
-            locks.abandon()
-            throw error
-        }
+    try {
+        locks.enterScope()
+    } catch (error: TicketException) {
+        locks.abandon()
+        throw error
+    }
     var hasFailed = false
     try {
         val result = withSignals(locks, block)
@@ -172,11 +164,10 @@ private suspend fun <H : LockHandle, T> runUnder(
         return result
     } catch (error: Throwable) {
         hasFailed = true
-        locks.requestStop()
         throw error
     } finally {
         try {
-            withContext(NonCancellable) { scope.closeAsync().await() }
+            withContext(NonCancellable) { Endings.exitAsync(locks, hasFailed).await() }
         } catch (loss: TicketException) {
             if (!hasFailed) throw loss
         }
