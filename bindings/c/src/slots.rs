@@ -96,21 +96,16 @@ impl Request {
         let ticket = || slots.ticket(target);
         match self.operation {
             TICKETING_OP_SLOTS_FREE => drop(SLOTS.take(self.slots.id)?),
-            TICKETING_OP_SLOT_CLAIM => match slots.claim(target, is_set)? {
-                Output::Acquired(handle) => event = Event::of_grant(&handle),
-                Output::Pending => event.kind = TICKETING_EVENT_PENDING,
-                Output::Skipped => event.kind = TICKETING_EVENT_SKIPPED,
-                output => event = Event::of(output)?,
-            },
+            TICKETING_OP_SLOT_CLAIM => event = claimed(slots.claim(target, is_set)?)?,
             TICKETING_OP_SLOT_CANCEL => slots.send(Packet::Cancel { slot: target }),
             TICKETING_OP_SLOT_END if self.tag == 0 => {
-                event = self.start_in(&slots, slots.end(target, self.ending()?))?
+                event = self.start_in(&slots, slots.end(target, self.ending()?))?;
             }
             TICKETING_OP_SLOT_END => {
-                slots.send(Packet::End { slot: self.tag, ticket: target, ending: self.ending()? })
+                slots.send(Packet::End { slot: self.tag, ticket: target, ending: self.ending()? });
             }
             TICKETING_OP_SLOT_RENEW => {
-                event = self.start_in(&slots, ticket()?.renew(self.seconds).validate()?)?
+                event = self.start_in(&slots, ticket()?.renew(self.seconds).validate()?)?;
             }
             TICKETING_OP_SLOT_PLACE => {
                 let completed = || Failure::new(TICKETING_NOT_HELD, "the acquire has completed");
@@ -142,7 +137,7 @@ impl Request {
                 slots.free(target);
             }
             _ if self.mode == TICKETING_SKIP_IF_HELD => {
-                event = self.start_in(&slots, self.prepare()?.skip_if_held())?
+                event = self.start_in(&slots, self.prepare()?.skip_if_held())?;
             }
             _ => event = self.start_in(&slots, self.prepare()?)?,
         }
@@ -170,5 +165,18 @@ impl Request {
                 )));
             }
         })
+    }
+}
+
+/// Converts the result of a claim. Its ticket stays in the slot, and so gets no handle.
+fn claimed(output: Output) -> Result<Event, Failure> {
+    if let Output::Acquired(handle) = &output {
+        Ok(Event::of_grant(handle))
+    } else if matches!(output, Output::Pending) {
+        Ok(Event { kind: TICKETING_EVENT_PENDING, ..Event::default() })
+    } else if matches!(output, Output::Skipped) {
+        Ok(Event { kind: TICKETING_EVENT_SKIPPED, ..Event::default() })
+    } else {
+        Event::of(output)
     }
 }

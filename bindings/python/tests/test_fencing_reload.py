@@ -11,7 +11,19 @@ from typing import Any
 
 import pytest
 from fences import Database, FakeTicket
-from sqlalchemy import JSON, Column, ForeignKey, PickleType, Table, TypeDecorator, create_engine, event, inspect, literal, select
+from sqlalchemy import (
+    JSON,
+    Column,
+    ForeignKey,
+    PickleType,
+    Table,
+    TypeDecorator,
+    create_engine,
+    event,
+    inspect,
+    literal,
+    select,
+)
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from sqlalchemy.ext.mutable import MutableDict
 from sqlalchemy.orm import (

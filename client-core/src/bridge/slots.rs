@@ -25,6 +25,7 @@ pub type Slot = u64;
 
 /// A message to the core. Its result arrives as an [`Event`] under `slot`.
 #[derive(Debug)]
+#[expect(clippy::large_enum_variant, reason = "a packet is never stored, and a box would cost an allocation")]
 pub enum Packet {
     /// Starts a request. After [`Event::Completed`], [claim](Slots::claim) its result.
     Start {

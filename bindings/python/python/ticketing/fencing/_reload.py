@@ -20,7 +20,15 @@ from weakref import WeakSet
 
 from sqlalchemy import JSON, Column, ColumnElement, TypeDecorator, event, inspect, select, tuple_
 from sqlalchemy.exc import InvalidRequestError
-from sqlalchemy.orm import InstanceState, KeyFuncDict, Mapper, RelationshipProperty, Session, SessionTransaction, aliased
+from sqlalchemy.orm import (
+    InstanceState,
+    KeyFuncDict,
+    Mapper,
+    RelationshipProperty,
+    Session,
+    SessionTransaction,
+    aliased,
+)
 from sqlalchemy.sql import visitors
 from sqlalchemy.types import TypeEngine
 
