@@ -173,13 +173,14 @@ impl<'a> PendingEnd<'a> {
                 // The release reports any other failure itself, if its cause remains.
                 failures.retain(TicketError::is_not_held);
                 let release = |index, lock| {
-                    // Only a success response can show that a lock has outlasted the client's estimate of its lease.
+                    // Without a clear response, a lease that has expired by the client's clock is a loss, as in a block.
                     let has_expired = holder.acquisition.read(|it| it.expiry(index)) <= requested_at;
                     let release = holder.release(index, lock, self.started_at, self.is_block_end);
                     let is_block_end = self.is_block_end;
                     release.map(move |mut result| {
                         if has_expired && result.as_ref().is_err_and(TicketError::is_release_unconfirmed) {
-                            result = Err(holder.error(Cause::NotHeld, index));
+                            let reason = holder.update(|it, now| it.expected_loss_reason(now));
+                            result = Err(holder.error(Cause::Lost(holder.explain(reason)), index));
                         }
                         holder.failure(index, result, is_block_end)
                     })

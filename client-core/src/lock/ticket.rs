@@ -352,7 +352,7 @@ impl Ticket {
     /// # Errors
     /// - `NotHeld`: the lease had expired, and another client may have held the lock since.
     /// - `ReleaseUnconfirmed`: no response within 5 s, or a response was lost and the retry found the lock
-    ///   not held. If the lease had expired before this call, the error is `NotHeld` instead.
+    ///   not held. If the lease had expired before this call, the error is `NotHeld` with a loss reason instead.
     /// - `Closed`: nothing was sent, because [`close`](crate::TicketBroker::close) releases the lock itself.
     /// - `Auth`, `Tls`, `WrongDomain`: nothing was sent. The lock stays held until its lease expires.
     /// - `ClientCapacity`: nothing was sent. The lock is released in the background.

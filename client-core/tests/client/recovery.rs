@@ -87,7 +87,9 @@ async fn an_outage_does_not_hide_a_lease_that_expired_before_its_release() {
                 sleep(work).await;
                 let ((), released) = tokio::join!(proxy.inject(fault, secs(60)), release);
                 let expected = if is_expired { ErrorKind::NotHeld } else { ErrorKind::ReleaseUnconfirmed };
-                assert_eq!(released.unwrap_err().kind(), expected, "{form}, {fault:?}, {connections}");
+                let error = released.unwrap_err();
+                assert_eq!(error.kind(), expected, "{form}, {fault:?}, {connections}");
+                assert_eq!(error.loss_reason(), is_expired.then_some(LossReason::LeaseExpiring));
             }
         }
     }

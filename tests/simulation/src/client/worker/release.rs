@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ticketing::{ErrorKind, Kept, Ticket};
+use ticketing::{Kept, LossReason, Ticket, TicketError};
 use ticketing_history::{Call, Outcome};
 use tokio::time::sleep;
 
@@ -35,23 +35,23 @@ impl Worker {
             )
         };
         let op = self.with(begins);
-        let outcome = ticket.release().await.map_err(|error| error.kind());
+        let outcome = ticket.release().await;
         self.with(|ctx, client| {
             let (outcome, how) = match outcome {
                 Ok(()) => {
                     ctx.ledger.released(token);
                     (Outcome::Released, "released")
                 }
-                Err(ErrorKind::NotHeld) => {
+                Err(error) if is_not_held_by_server(&error) => {
                     ctx.ledger.not_held(ctx.now, token, true);
                     // As with a resent release, one of the client's own requests ended the grant.
                     (Outcome::NotHeld { retried: ctx.ledger.is_superseded(token) }, "was not held")
                 }
-                Err(kind) => {
+                Err(error) => {
                     if ctx.fair {
                         ctx.ledger.fail(
                             "Liveness",
-                            format!("without any fault, the release of {token} failed: {kind}"),
+                            format!("without any fault, the release of {token} failed: {}", error.kind()),
                         );
                     }
                     check_release(ctx, client.number, token, ctx.record.invoked(op));
@@ -116,6 +116,13 @@ impl Worker {
             });
         }
     }
+}
+
+/// Whether a server has reported the lock as not held. An unconfirmed release also fails with `NotHeld` if the lease had
+/// expired by the client's clock, but the servers may still have that grant.
+pub(super) fn is_not_held_by_server(error: &TicketError) -> bool {
+    error.is_not_held()
+        && matches!(error.loss_reason(), None | Some(LossReason::NotHeld | LossReason::Revoked))
 }
 
 /// A release that started at `since` has taken effect or is deferred, if the leader was reachable.

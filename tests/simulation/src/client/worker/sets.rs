@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ticketing::ErrorKind;
 use ticketing_history::{Call, Outcome};
 use tokio::time::sleep;
 
+use super::release::is_not_held_by_server;
 use super::{End, Worker, cancel_after};
 use crate::client::params::AcquireParams;
 use crate::time::{SECOND, Time};
@@ -79,17 +79,16 @@ impl Worker {
         self.with(|ctx, _| {
             let errors = || error.iter().flat_map(|first| std::iter::once(first).chain(first.others()));
             for (token, op) in releases {
-                let kind =
-                    errors().find(|error| error.token() == Some(token)).map(ticketing::TicketError::kind);
-                match kind {
+                let failure = errors().find(|error| error.token() == Some(token));
+                match failure {
                     None => ctx.ledger.released(token),
-                    Some(ErrorKind::NotHeld) => ctx.ledger.not_held(ctx.now, token, true),
+                    Some(error) if is_not_held_by_server(error) => ctx.ledger.not_held(ctx.now, token, true),
                     Some(_) => {}
                 }
                 ctx.record.ends(
                     ctx.now,
                     op,
-                    if kind.is_none() { Outcome::Released } else { Outcome::Indeterminate },
+                    if failure.is_none() { Outcome::Released } else { Outcome::Indeterminate },
                 );
             }
         });

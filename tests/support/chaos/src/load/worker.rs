@@ -232,6 +232,8 @@ fn not_granted(kind: ErrorKind) -> Outcome {
 fn released(outcome: &Result<(), TicketError>) -> Outcome {
     let Err(error) = outcome else { return Outcome::Released };
     match error.kind() {
+        // The release is unconfirmed, and the lease had expired by the client's clock.
+        ErrorKind::NotHeld if error.loss_reason().is_some() => Outcome::Indeterminate,
         ErrorKind::NotHeld => Outcome::NotHeld { retried: false },
         ErrorKind::ReleaseUnconfirmed => Outcome::Indeterminate,
         ErrorKind::ClientCapacity | ErrorKind::Closed | ErrorKind::NotConnected => Outcome::NotSent,
