@@ -122,8 +122,8 @@ class Delivery:
 
 def _preserves(serializer: str, value: object) -> bool:
     try:
-        content_type, encoding, data = dumps(value, serializer)
-        return bool(loads(data, content_type, encoding, accept=[content_type]) == value)
+        content_type, encoding, data = dumps(value, serializer)  # type: ignore[no-untyped-call]
+        return bool(loads(data, content_type, encoding, accept=[content_type]) == value)  # type: ignore[no-untyped-call]
     except SoftTimeLimitExceeded:
         raise
     except Exception:

@@ -205,13 +205,17 @@ def _check_order(state: InstanceState[Any], refreshed: Mapping[InstanceState[Any
     A comparison with the order of a query would also reject rows that tie.
     """
     for relationship in state.mapper.relationships:
-        if not relationship.uselist or not (collection := state.dict.get(relationship.key)):
+        collection: Any = state.dict.get(relationship.key)
+        if not relationship.uselist or not collection:
             continue
-        sort_columns = {it for term in relationship.order_by or () for it in visitors.iterate(term) if isinstance(it, Column)}
-        is_keyed = isinstance(collection, KeyFuncDict)
-        for key, member in collection.items() if is_keyed else enumerate(state.attrs[relationship.key].history.unchanged):
-            changed = [inspect(member).mapper.columns[it] for it in refreshed.get(inspect(member), ())]
-            if changed and (not sort_columns.isdisjoint(changed) or is_keyed and collection.keyfunc(member) != key):
+        sort_terms: set[object] = {it for term in relationship.order_by or () for it in visitors.iterate(term)}
+        is_keyed: bool = issubclass(collection.__class__, KeyFuncDict)
+        entries: Iterable[tuple[object, Any]]
+        entries = collection.items() if is_keyed else enumerate(state.attrs[relationship.key].history.unchanged)
+        for key, member in entries:
+            member_state: InstanceState[Any] = inspect(member)
+            changed = [member_state.mapper.columns[it] for it in refreshed.get(member_state, ())]
+            if changed and (not sort_terms.isdisjoint(changed) or is_keyed and collection.keyfunc(member) != key):
                 findings.stale.add(f"the loaded relationship {state.class_.__name__}.{relationship.key}")
 
 
