@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import functools
 import itertools
 import signal
 from collections.abc import Callable
@@ -9,6 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 import pytest
+import ticketing
 from holders import LEASE
 from interrupts import Interrupt, interrupt_each_step
 from support import TIMEOUT, Worker, eventually, is_free
@@ -158,3 +160,10 @@ def test_real_signal_during_the_last_statement(broker: TicketBroker, form: str) 
         _ = [*pending, *slow]
     signal.signal(signal.SIGALRM, previous)
     eventually(has_ended(broker))
+
+
+@pytest.mark.parametrize(
+    "name", ["TicketBroker", "Acquire", "Lock", "TryLock", "Ticket", "_loop._Reader", "_loss._LoopCall"]
+)
+def test_finalizer_accepts_an_object_whose_constructor_was_interrupted(name):
+    object.__new__(functools.reduce(getattr, name.split("."), ticketing)).__del__()

@@ -392,7 +392,7 @@ class TicketBase(WorkerOwner, StopSource):
         except AttributeError:
             # The constructor was called with invalid arguments.
             return
-        if is_discarded(self._origin):
+        if is_discarded(getattr(self, "_origin", None)):
             warn_discarded(self._keys(), "stays held until its lease expires, because its ticket was discarded")
         else:
             _warn(f"{self!r} was never released, so its lease expires", ResourceWarning, source=self, stacklevel=2)

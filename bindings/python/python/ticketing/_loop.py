@@ -87,6 +87,9 @@ class _Reader:
         self._mailbox.deliver()
 
     def __del__(self) -> None:
+        # An exception from a signal handler can end `__init__` before its first statement.
+        if not hasattr(self, "_mailboxes"):
+            return
         self._mailbox.queue.close()
         # Closes the queue's descriptors now. The loop is in a reference cycle, and may be collected much later.
         if (loop := self._loop()) is not None:

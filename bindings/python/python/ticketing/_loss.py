@@ -200,5 +200,5 @@ class _LoopCall:
         self._callback.call()
 
     def __del__(self) -> None:
-        if not self._has_run:
+        if not getattr(self, "_has_run", True):
             self._callback.start_thread()

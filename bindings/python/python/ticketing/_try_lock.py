@@ -104,8 +104,6 @@ class TryLock[H: Ticket | Tickets = Ticket]:
     __slots__ = ("_attempt", "_lock", "_origin", "_permit")
 
     def __init__(self, lock: HoldBase[H]) -> None:
-        # For `__del__`, if the validation fails.
-        self._origin = None
         lock._validate()
         self._lock = lock
         self._origin = call_site()
@@ -114,7 +112,8 @@ class TryLock[H: Ticket | Tickets = Ticket]:
         self._permit = [None]
 
     def __del__(self) -> None:
-        if is_discarded(self._origin):
+        # The validation, or an exception from a signal handler, can end `__init__` early.
+        if is_discarded(getattr(self, "_origin", None)):
             warn_discarded(self._lock._keys, "was never acquired", "try_hold({!r}) as attempt")
 
     def __bool__(self) -> bool:
