@@ -165,5 +165,6 @@ def test_real_signal_during_the_last_statement(broker: TicketBroker, form: str) 
 @pytest.mark.parametrize(
     "name", ["TicketBroker", "Acquire", "Lock", "TryLock", "Ticket", "_loop._Reader", "_loss._LoopCall"]
 )
-def test_finalizer_accepts_an_object_whose_constructor_was_interrupted(name):
-    object.__new__(functools.reduce(getattr, name.split("."), ticketing)).__del__()
+def test_finalizer_accepts_an_object_whose_constructor_was_interrupted(name: str) -> None:
+    cls: Any = functools.reduce(getattr, name.split("."), ticketing)
+    cls.__new__(cls).__del__()
