@@ -53,6 +53,7 @@ mod telemetry;
 mod unbounded;
 mod watch;
 
+mod borrower;
 mod call;
 mod queue;
 mod requeue;

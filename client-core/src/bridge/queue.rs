@@ -4,24 +4,29 @@
 //! The client thread never waits for the reader, and never runs the host language's code.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Condvar, MutexGuard, PoisonError};
+use std::sync::{Arc, Condvar, MutexGuard, OnceLock, PoisonError};
 use std::task::{Wake, Waker};
 use std::time::Duration;
 use std::{fmt, io, mem};
 
 use tracing::Level;
 
+use super::borrower::Borrower;
 use super::call::{Call, Sink, Target};
 use super::error::Core;
 use super::reader::Reader;
-use crate::runtime::{Embedded, after_batch};
+use crate::runtime::{Job, WakePolicy, after_batch};
 use crate::system::fork::ForkGuard;
 use crate::system::mutex::Mutex;
+use crate::system::poller::Poller;
 use crate::system::wakeup::Wakeup;
 use crate::types::log_topic::LogTopic;
 
 /// Log events beyond this number are dropped. Completions are bounded by the reader's own submissions.
 const MAX_LOG_EVENTS: usize = 1024;
+
+/// The token of the [`Wakeup`] in a borrowing queue's poller.
+const WAKEUP: u64 = 0;
 
 /// An entry of a [`Queue`].
 #[derive(Debug)]
@@ -70,12 +75,15 @@ pub(super) struct Inner {
     readable: Condvar,
     notifier: Notifier,
     reader: Arc<Reader>,
+    borrower: OnceLock<ForkGuard<Borrower>>,
 }
 
 #[derive(Default)]
 struct State {
     events: VecDeque<Event>,
     is_closed: bool,
+    /// The reader is about to remove the events, so it needs no wake-up.
+    is_draining: bool,
     blocked_threads: usize,
     log_events: usize,
     dropped_log_events: u64,
@@ -122,7 +130,31 @@ impl Queue {
             readable: Condvar::new(),
             notifier,
             reader: Arc::default(),
+            borrower: OnceLock::new(),
         }))
+    }
+
+    /// Lets the reader borrow the clients that it keeps busy, so that their calls do not cross to the client thread.
+    /// [`drain`](Self::drain) then reads the responses itself. A submission writes its request, or during a
+    /// [batch](Self::start_batch) leaves that to the batch's end. If the reader stops, the client thread takes over
+    /// within 10 ms.
+    ///
+    /// A reader that submits `max_burst` calls without a drain does not borrow. Such calls share their wake-ups, so a
+    /// slow reader gains more if the client thread works in parallel.
+    ///
+    /// The queue gets a new [descriptor](Self::descriptor), and the reader must drain it whenever that is readable. It
+    /// must not use [`wait`](Self::wait). This has no effect outside Linux, or if the process has no free descriptor.
+    pub fn enable_loans(&self, max_burst: usize) {
+        let Ok(poller) = Poller::new() else { return };
+        if !matches!(&self.0.notifier, Notifier::Descriptor(wakeup) if poller.add(wakeup, WAKEUP).is_err()) {
+            let _ = self.0.borrower.set(ForkGuard::new(Borrower::new(poller, max_burst)));
+        }
+    }
+
+    /// Whether the reader has [borrowed](Self::enable_loans) a session.
+    #[must_use]
+    pub fn has_loan(&self) -> bool {
+        self.borrower().is_some_and(|borrower| borrower.loans().iter().any(|(_, loan)| loan.has_session()))
     }
 
     /// The descriptor that is readable while the queue has events or is closed, and occasionally when it is
@@ -130,6 +162,9 @@ impl Queue {
     /// completed. On Windows, it is a socket.
     #[must_use]
     pub fn descriptor(&self) -> Option<i32> {
+        if let Some(borrower) = self.borrower() {
+            return Some(borrower.poller.descriptor());
+        }
         if let Notifier::Descriptor(wakeup) = &self.0.notifier { Some(wakeup.descriptor()) } else { None }
     }
 
@@ -143,18 +178,40 @@ impl Queue {
     /// Removes up to `max` events, oldest first. Never blocks.
     #[must_use]
     pub fn drain(&self, max: usize) -> Vec<Event> {
+        let may_be_woken = self.read_borrowed();
         let Some(mut state) = self.0.open_state() else { return Vec::new() };
+        let has_skipped_wakeup = mem::take(&mut state.is_draining);
         self.0.reader.polled();
         let count = max.min(state.events.len());
         let events: Vec<Event> = state.events.drain(..count).collect();
         if state.log_events > 0 {
             state.log_events -= events.iter().filter(|event| matches!(event, Event::Log { .. })).count();
         }
-        // Under the mutex, so that the wake-up for the next event comes later.
-        if let (Notifier::Descriptor(wakeup), true) = (&self.0.notifier, state.events.is_empty()) {
-            wakeup.clear();
+        match (&self.0.notifier, state.events.is_empty()) {
+            // Under the mutex, so that the wake-up for the next event comes later.
+            (Notifier::Descriptor(wakeup), true) if may_be_woken => wakeup.clear(),
+            (_, false) if has_skipped_wakeup => {
+                drop(state);
+                self.0.notify();
+            }
+            _ => {}
         }
         events
+    }
+
+    /// Takes a turn for each loan, which reads the responses. Returns `false` if the [`Wakeup`] is known to be clear.
+    fn read_borrowed(&self) -> bool {
+        let Some(borrower) = self.borrower() else { return true };
+        borrower.end_burst();
+        let loans = borrower.loans();
+        if loans.is_empty() || self.0.open_state().map(|mut state| state.is_draining = true).is_none() {
+            return true;
+        }
+        let readable = borrower.poller.readable();
+        for (core, loan) in &loans {
+            core.get().inspect(|embedded| embedded.turn(loan, Some(&readable)));
+        }
+        readable.contains(&WAKEUP)
     }
 
     /// Blocks until the queue has events or is closed, or the timeout elapses.
@@ -174,7 +231,8 @@ impl Queue {
     }
 
     /// Starts a batch: until [`end_batch`](Self::end_batch), requests that are submitted to this queue may
-    /// be deferred for up to 2 ms, so that they share one wake-up of the client thread.
+    /// be deferred for up to 2 ms, so that they share one wake-up of the client thread. During a
+    /// [loan](Self::enable_loans), they share one write, and the limit is 10 ms.
     pub fn start_batch(&self) {
         if let Some(mut state) = self.0.state() {
             state.deferred.get_or_insert_default();
@@ -184,7 +242,13 @@ impl Queue {
     /// Starts the deferred requests.
     pub fn end_batch(&self) {
         let cores = self.0.state().and_then(|mut state| state.deferred.take());
-        cores.iter().flatten().filter_map(|core| core.get()).for_each(Embedded::wake);
+        for core in cores.iter().flatten() {
+            match (core.get(), self.borrower().and_then(|borrower| borrower.loan(core))) {
+                (Some(embedded), Some(loan)) => embedded.turn(&loan, None),
+                (Some(embedded), None) => embedded.wake(),
+                (None, _) => {}
+            }
+        }
     }
 
     /// Closes the queue and wakes its readers. Undelivered calls, including those that complete later, are
@@ -213,8 +277,25 @@ impl Queue {
         Target::Sink(Arc::clone(&self.0) as _, tag)
     }
 
+    /// Passes a job that starts some of the reader's `calls` to their client. Dropping a rejected job completes them.
+    pub(super) fn submit(&self, core: &Core, calls: usize, job: Job) {
+        let Some(embedded) = core.get() else { return };
+        if let Some(loan) = self.borrower().and_then(|borrower| borrower.submit(core, calls)) {
+            let is_full = embedded.run_in_turn(job, calls, &loan);
+            if is_full || !self.defers(core) {
+                embedded.turn(&loan, None);
+            }
+        } else {
+            drop(embedded.try_run(job, if self.defers(core) { WakePolicy::Soon } else { WakePolicy::Now }));
+        }
+    }
+
+    fn borrower(&self) -> Option<&Borrower> {
+        self.0.borrower.get()?.get()
+    }
+
     /// Whether a request of this client may be deferred.
-    pub(super) fn defers(&self, core: &Core) -> bool {
+    fn defers(&self, core: &Core) -> bool {
         let Some(mut state) = self.0.state() else { return false };
         let Some(cores) = &mut state.deferred else { return false };
         if !cores.iter().any(|known| Arc::ptr_eq(known, core)) {
@@ -247,7 +328,7 @@ impl Inner {
 
     fn push(self: &Arc<Self>, mut state: MutexGuard<'_, State>, event: Event) {
         state.events.push_back(event);
-        if state.events.len() == 1 {
+        if state.events.len() == 1 && !state.is_draining {
             drop(state);
             let queue = Arc::clone(self);
             after_batch(move || queue.notify());

@@ -249,6 +249,7 @@ impl Request {
             }
             Work::Pending(core, operation) => {
                 let embedded = core.get().ok_or_else(ErrorInfo::forked)?;
+                embedded.shared().lender.reclaim();
                 claim(block_on(operation.start(&core, embedded.broker(), None, |outcome| outcome).0))
             }
             Work::Finished(outcome) => outcome,
@@ -257,7 +258,9 @@ impl Request {
 
     /// Starts the request. Requests start in the order of submission.
     pub fn submit(self) -> Call {
-        self.submit_by(Target::None, |_| WakePolicy::Now)
+        self.submit_by(Target::None, |core, job| {
+            core.get().inspect(|embedded| embedded.run(|here| job.start(here)));
+        })
     }
 
     /// Starts the request, and reports its completion to `queue` under `tag`.
@@ -267,7 +270,7 @@ impl Request {
 
     /// Starts the request, unless a batch of `queue` defers it.
     pub(super) fn submit_for(self, target: Target, queue: &Queue) -> Call {
-        self.submit_by(target, |core| if queue.defers(core) { WakePolicy::Soon } else { WakePolicy::Now })
+        self.submit_by(target, |core, job| queue.submit(core, 1, Box::new(|here| job.start(here))))
     }
 
     /// Starts the request, and calls `callback` exactly once on the client thread. It may run before this
@@ -284,6 +287,7 @@ impl Request {
         let embedded = core.get().ok_or_else(ErrorInfo::forked)?;
         let call = Call::new(Some(Arc::clone(&core)), Target::Callback(Box::new(callback)));
         created(&call);
+        embedded.forbid_loans();
         let Some(job) = Job::new(&call, operation).unless_parked(&call) else { return Ok(()) };
         embedded.try_run(Box::new(|here| job.start(here)), WakePolicy::Now).map_err(|rejected| {
             drop(call.take_target());
@@ -304,13 +308,10 @@ impl Request {
         }
     }
 
-    fn submit_by(self, target: Target, policy: impl FnOnce(&Core) -> WakePolicy) -> Call {
+    fn submit_by(self, target: Target, start: impl FnOnce(&Core, Job)) -> Call {
         let (call, job) = self.into_job(target);
-        if let (Some(job), Some(core)) = (job, call.core())
-            && let Some(embedded) = core.get()
-        {
-            // Dropping a rejected job completes its call.
-            drop(embedded.try_run(Box::new(|here| job.start(here)), policy(core)));
+        if let (Some(job), Some(core)) = (job, call.core()) {
+            start(core, job);
         }
         call
     }
@@ -341,16 +342,14 @@ impl fmt::Debug for Request {
 /// Requests that are handed to the client thread together, when the batch is dropped.
 ///
 /// This is cheaper than [`Queue::start_batch`], for a binding that already has its requests in a list.
-pub(super) struct Batch(Vec<Job>);
+pub(super) struct Batch<'a>(Vec<Job>, &'a Queue);
 
-impl Default for Batch {
-    fn default() -> Self {
+impl<'a> Batch<'a> {
+    pub(super) fn new(queue: &'a Queue) -> Self {
         // The size of a typical batch.
-        Self(Vec::with_capacity(32))
+        Self(Vec::with_capacity(32), queue)
     }
-}
 
-impl Batch {
     /// Adds a request, which starts with the rest of the batch.
     pub(super) fn submit(&mut self, request: Request, target: Target) -> Call {
         let (call, job) = request.into_job(target);
@@ -360,7 +359,7 @@ impl Batch {
                 .first()
                 .is_some_and(|first| first.core().map(Arc::as_ptr) != job.core().map(Arc::as_ptr))
             {
-                drop(mem::take(self));
+                *self = Self::new(self.1);
             }
             self.0.push(job);
         }
@@ -368,12 +367,15 @@ impl Batch {
     }
 }
 
-impl Drop for Batch {
+impl Drop for Batch<'_> {
     fn drop(&mut self) {
         let jobs = mem::take(&mut self.0);
-        let core = jobs.first().and_then(Job::core).cloned();
-        if let Some(embedded) = core.as_ref().and_then(|core| core.get()) {
-            embedded.run(|here| jobs.into_iter().for_each(|job| job.start(here)));
+        if let Some(core) = jobs.first().and_then(Job::core).cloned() {
+            self.1.submit(
+                &core,
+                jobs.len(),
+                Box::new(|here| jobs.into_iter().for_each(|job| job.start(here))),
+            );
         }
     }
 }

@@ -95,7 +95,8 @@ impl Slots {
     /// Passes packets to the core in order, with one wake-up of the client thread. A call that the same list cancels
     /// is never sent.
     pub fn send_all(&self, packets: impl IntoIterator<Item = Packet>) {
-        let (Some(queue), mut batch) = (self.queue(), Batch::default()) else { return };
+        let Some(queue) = self.queue() else { return };
+        let mut batch = Batch::new(&queue);
         for packet in packets {
             self.apply(packet, &queue, |request, target| batch.submit(request, target));
         }

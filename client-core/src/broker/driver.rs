@@ -19,9 +19,10 @@ use tokio::time::Sleep;
 
 use super::directory::Phase;
 use super::shared::Shared;
-use crate::connection::{Caller, Command, SessionHandle, TcpSocket};
+use crate::connection::{Caller, Command, Readiness, SessionHandle, TcpSocket};
 use crate::session::{Session, Urgency};
 use crate::system::environment::ByteStream;
+use crate::system::poller::Poller;
 use crate::system::threads::WakeBatch;
 use crate::types::connection_error::{At, ConnectionError};
 
@@ -45,6 +46,11 @@ pub(crate) trait Socket: AsyncRead + AsyncWrite + Unpin + Send + 'static {
         Ok(())
     }
 
+    /// Registers the socket with an event loop's poller instead of its runtime.
+    fn lend(&mut self, _: &Arc<Poller>, _: &Arc<Readiness>) -> io::Result<()> {
+        Ok(())
+    }
+
     /// Whether input has arrived, even if the runtime has not noticed it yet.
     fn has_input(&self) -> bool {
         false
@@ -56,6 +62,10 @@ impl Socket for TcpSocket {
 
     fn move_here(&mut self) -> io::Result<()> {
         Self::move_here(self)
+    }
+
+    fn lend(&mut self, poller: &Arc<Poller>, readiness: &Arc<Readiness>) -> io::Result<()> {
+        Self::lend(self, poller, readiness)
     }
 
     fn has_input(&self) -> bool {
@@ -73,6 +83,10 @@ impl Socket for tokio_rustls::client::TlsStream<TcpSocket> {
 
     fn move_here(&mut self) -> io::Result<()> {
         self.get_mut().0.move_here()
+    }
+
+    fn lend(&mut self, poller: &Arc<Poller>, readiness: &Arc<Readiness>) -> io::Result<()> {
+        self.get_mut().0.lend(poller, readiness)
     }
 
     fn has_input(&self) -> bool {
@@ -99,6 +113,8 @@ pub(crate) struct Driver<S> {
     /// The deadline that `timer` is set to.
     timer_at: u64,
     multi_threaded: bool,
+    /// An event loop polls the session in its turns.
+    is_lent: bool,
     /// Several requests were pending at the last read, so it may have woken several callers.
     had_concurrent_requests: bool,
     /// The pending write has been deferred once.
@@ -152,6 +168,7 @@ impl<S: Socket> Driver<S> {
             timer: Box::pin(tokio::time::sleep(Duration::ZERO)),
             timer_at: 0,
             multi_threaded: is_multi_threaded(),
+            is_lent: false,
             had_concurrent_requests: false,
             write_deferred: false,
             is_stalled: false,
@@ -165,8 +182,13 @@ impl<S: Socket> Driver<S> {
 
     /// Prepares to be polled on the current runtime. The timer stays on the client's.
     pub(super) fn move_here(&mut self) -> io::Result<()> {
-        self.multi_threaded = is_multi_threaded();
+        (self.multi_threaded, self.is_lent) = (is_multi_threaded(), false);
         self.socket.move_here()
+    }
+
+    /// Prepares to be polled in the turns of an event loop. The timer stays on the client's runtime.
+    pub(super) fn lend(&mut self, poller: &Arc<Poller>, readiness: &Arc<Readiness>) -> io::Result<()> {
+        self.socket.lend(poller, readiness).inspect(|()| self.is_lent = true)
     }
 
     /// Runs until no more progress is possible.
@@ -305,7 +327,10 @@ impl<S: Socket> Driver<S> {
         if self.batch.is_empty() {
             return Ok(false);
         }
-        self.shared.rotation.end_batch();
+        // A single busy caller is faster on the connection that is still in the CPU's cache.
+        if !self.is_lent || self.batch.len() > 1 {
+            self.shared.rotation.end_batch();
+        }
         let mut stop = false;
         for command in self.batch.drain(..) {
             match command {

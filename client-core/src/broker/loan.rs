@@ -1,4 +1,5 @@
-//! Lends a session to the caller's runtime, and takes it back while that runtime is blocked or gone.
+//! Lends a session to the caller's runtime or [event loop](super::loop_loan), and takes it back while that is blocked
+//! or gone.
 //!
 //! All other tasks of an async client run on the client's own thread, so that a busy program keeps its locks. With
 //! the sessions there too, every request would cost two more wake-ups of a thread.
@@ -9,11 +10,14 @@ use std::sync::{Arc, MutexGuard, Weak};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
+use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use tokio::task::JoinSet;
 
-use super::directory::Phase;
+use super::directory::{Phase, Route};
 use super::driver::{Driver, Socket};
+use super::loop_loan::LoopLoan;
 use super::shared::Shared;
+use crate::connection::Readiness;
 use crate::system::mutex::Mutex;
 use crate::types::connection_error::{At, ConnectionError};
 
@@ -56,7 +60,7 @@ impl<S: Socket> Loan<S> {
 
     /// Drives the session until it closes.
     pub(super) async fn run(&self, shared: &Shared) -> Why {
-        let Some((caller, _)) = &shared.caller else { return self.drive(0).await };
+        let Some((caller, _)) = &shared.caller else { return self.run_with_event_loops(shared).await };
         let mut closing = pin!(shared.reached(Phase::Draining));
         let mut here = 0;
         let mut delay = Duration::ZERO;
@@ -85,6 +89,58 @@ impl<S: Socket> Loan<S> {
                 return self.drive(here).await;
             }
         }
+    }
+
+    /// Drives the session until it closes, except while an event loop has a loan and the server is the leader.
+    async fn run_with_event_loops(&self, shared: &Shared) -> Why {
+        let connection = self.lock().driver.handle().connection;
+        let serves = |route: &Route| {
+            let is_eligible = route.handles.iter().any(|handle| handle.connection == connection);
+            (route.phase == Phase::Open && route.leads && is_eligible).then_some(())
+        };
+        let (mut loans, mut here) = (shared.lender.latest.subscribe(), 0);
+        // A new session joins a loan that has already started.
+        loans.mark_changed();
+        loop {
+            // Polled only when its own waker fires, not for every request.
+            let mut offer = FuturesUnordered::from_iter([async {
+                let _ = loans.changed().await;
+                shared.directory.wait_for(serves).await;
+                loans.borrow_and_update().upgrade().filter(|loan| !loan.has_ended())
+            }]);
+            let loan = tokio::select! {
+                biased;
+                why = self.drive(here) => return why,
+                loan = offer.next() => loan.flatten(),
+            };
+            if let Some(loan) = loan.filter(|loan| self.lend(loan)) {
+                loan.ended().await;
+                here = self.next_move();
+            }
+        }
+    }
+
+    /// Moves the session to a task of the loan, and returns whether that was possible.
+    fn lend(&self, loan: &Arc<LoopLoan>) -> bool {
+        let readiness = Arc::<Readiness>::default();
+        if loan.poller.upgrade().is_none_or(|poller| self.lock().driver.lend(&poller, &readiness).is_err()) {
+            return false;
+        }
+        // Every loan starts with a read, so a series of loans without turns cannot leave a response unread.
+        readiness.set();
+        loan.sessions.lock().push(readiness);
+        let number = self.next_move();
+        self.lock().registered = number;
+        let (session, lent) = (drive(Arc::downgrade(&self.0), number), Arc::clone(loan));
+        (loan.spawn)(Box::pin(async move {
+            tokio::select! {
+                biased;
+                // The session has closed, and only the client thread can replace it.
+                () = session => lent.end(),
+                () = lent.ended() => {}
+            }
+        }));
+        true
     }
 
     /// Completes once the session's task does not run after a wake-up. A current-thread runtime stops between two
@@ -153,7 +209,7 @@ impl<S: Socket> State<S> {
     }
 }
 
-/// The task on the caller's runtime. It does not own the session, because it may never be polled again.
+/// The borrower's task. It does not own the session, because it may never be polled again.
 fn drive<S: Socket>(state: Weak<Mutex<State<S>>>, number: u64) -> impl Future<Output = ()> {
     poll_fn(move |cx| {
         state.upgrade().map_or(Poll::Ready(()), |state| state.lock().poll(number, cx).map(drop))

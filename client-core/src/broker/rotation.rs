@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// Maximum requests per batch. The server can process one batch while the next is built, and a burst is
 /// spread evenly over the connections, each of which has a server-side limit.
-const MAX_BATCH: usize = 32;
+pub(crate) const MAX_BATCH: usize = 32;
 
 /// How many writes stay on the session of a contended key.
 const STICKY_WRITES: usize = 64;

@@ -12,6 +12,7 @@ use super::affinity::{Affinity, Lane};
 use super::backlog::Backlog;
 use super::directory::{Directory, Phase, Route};
 use super::heartbeat::Heartbeat;
+use super::loop_loan::Lender;
 use super::owners::Owners;
 use super::rotation::Rotation;
 use super::timers::Timers;
@@ -44,6 +45,7 @@ pub(crate) struct Shared {
     /// Takes the sessions back from that runtime.
     pub(super) reclaim: Notify,
     pub(super) heartbeat: Arc<Heartbeat>,
+    pub(crate) lender: Lender,
     pub(super) timers: Padded<Timers>,
     pub(crate) quotas: Arc<Quotas>,
     owners: Padded<Owners>,
@@ -94,6 +96,7 @@ impl Shared {
             caller,
             reclaim: Notify::new(),
             heartbeat: Arc::default(),
+            lender: Lender::default(),
             quotas: Arc::new(quotas),
             rotation: Padded::default(),
         }

@@ -5,6 +5,7 @@ mod connect;
 mod credential;
 mod handshake;
 mod late;
+mod lent_stream;
 mod race;
 mod reply;
 mod resolver;
@@ -25,6 +26,7 @@ use late::LateResponses;
 pub(crate) use connect::{Config, Dialled, Sources, Stream, connect};
 pub(crate) use credential::Credential;
 pub(crate) use handshake::ServerInfo;
+pub(crate) use lent_stream::Readiness;
 pub(crate) use reply::{Caller, GrantClaim, GrantGuard, Response, Unanswered};
 pub(crate) use socket::TcpSocket;
 

@@ -9,18 +9,23 @@ use std::io;
 use std::mem::MaybeUninit;
 use std::net::SocketAddr;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use futures_util::future::Either;
 use socket2::{Domain, SockRef, Socket, TcpKeepalive, Type};
 use ticketing_sockets::{optional, shorten_retransmission_timeout};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
+use super::lent_stream::{LentStream, Readiness};
 use crate::system::descriptors::above_standard;
+use crate::system::environment::ByteStream;
 #[cfg(unix)]
 use crate::system::fork::CloseInChild;
 use crate::system::fork::without_fork;
+use crate::system::poller::Poller;
 
 /// TCP keep-alive settings that detect a dead peer within about 10 s.
 const KEEP_ALIVE_IDLE: Duration = Duration::from_secs(5);
@@ -35,36 +40,65 @@ pub(crate) struct TcpSocket {
     #[cfg(unix)]
     registration: Option<CloseInChild>,
     /// `None` after a failed [move](Self::move_here).
-    stream: Option<TcpStream>,
+    stream: Option<Either<TcpStream, LentStream>>,
 }
 
 impl TcpSocket {
     /// Connects by hand, because tokio would own the descriptor during the attempt, and close it while it is
     /// still registered.
-    pub(super) async fn connect(address: SocketAddr) -> io::Result<Self> {
-        let mut socket = without_fork(|| Self::start_connect(address))?;
-        let stream = socket.stream()?;
+    pub(crate) async fn connect(address: SocketAddr) -> io::Result<Self> {
+        let socket = without_fork(|| Self::start_connect(address))?;
+        let stream = socket.in_runtime()?;
         stream.writable().await?;
         match stream.take_error()? {
             Some(error) => Err(error),
-            None => tune(&stream).map(|()| socket),
+            None => tune(stream).map(|()| socket),
         }
     }
 
-    /// Registers the socket with the current runtime instead of the previous one, which may have shut down.
+    /// Registers the socket with the current runtime instead of its poller or its previous runtime, which may have shut
+    /// down.
     pub(crate) fn move_here(&mut self) -> io::Result<()> {
-        self.stream = self.stream.take().map(|stream| TcpStream::from_std(stream.into_std()?)).transpose()?;
+        self.stream = Some(Either::Left(TcpStream::from_std(self.take_std()?)?));
+        Ok(())
+    }
+
+    /// Moves the socket from its runtime to an event loop's poller. It stays where it is if the poller rejects it.
+    pub(crate) fn lend(&mut self, poller: &Arc<Poller>, readiness: &Arc<Readiness>) -> io::Result<()> {
+        poller.add(self.in_runtime()?, readiness.token())?;
+        let (poller, readiness) = (Arc::downgrade(poller), Arc::clone(readiness));
+        self.stream = Some(Either::Right(LentStream { stream: self.take_std()?, poller, readiness }));
         Ok(())
     }
 
     /// Whether the kernel has unread bytes.
     pub(crate) fn has_input(&self) -> bool {
-        let peek = |stream| SockRef::from(stream).peek(&mut [MaybeUninit::uninit()]);
-        self.stream.as_ref().is_some_and(|stream| peek(stream).is_ok_and(|count| count > 0))
+        let socket = match &self.stream {
+            Some(Either::Left(stream)) => SockRef::from(stream),
+            Some(Either::Right(lent)) => SockRef::from(&lent.stream),
+            None => return false,
+        };
+        socket.peek(&mut [MaybeUninit::uninit()]).is_ok_and(|count| count > 0)
     }
 
-    fn stream(&mut self) -> io::Result<Pin<&mut TcpStream>> {
-        self.stream.as_mut().map(Pin::new).ok_or_else(|| io::ErrorKind::NotConnected.into())
+    fn stream(&mut self) -> io::Result<Pin<&mut dyn ByteStream>> {
+        match self.stream.as_mut().ok_or(io::ErrorKind::NotConnected)? {
+            Either::Left(stream) => Ok(Pin::new(stream)),
+            Either::Right(lent) => Ok(Pin::new(lent)),
+        }
+    }
+
+    fn in_runtime(&self) -> io::Result<&TcpStream> {
+        let Some(Either::Left(stream)) = &self.stream else { return Err(io::ErrorKind::NotConnected.into()) };
+        Ok(stream)
+    }
+
+    /// Removes the socket from its runtime or its poller.
+    fn take_std(&mut self) -> io::Result<std::net::TcpStream> {
+        match self.stream.take().ok_or(io::ErrorKind::NotConnected)? {
+            Either::Left(stream) => stream.into_std(),
+            Either::Right(lent) => Ok(lent.into_std()),
+        }
     }
 
     fn start_connect(address: SocketAddr) -> io::Result<Self> {
@@ -85,7 +119,7 @@ impl TcpSocket {
         Ok(Self {
             #[cfg(unix)]
             registration: Some(CloseInChild::register(&stream)),
-            stream: Some(stream),
+            stream: Some(Either::Left(stream)),
         })
     }
 }
@@ -97,6 +131,7 @@ impl Drop for TcpSocket {
         if self.registration.take().is_some_and(|it| !it.is_unchanged()) {
             std::mem::forget(self.stream.take());
         }
+        drop(self.take_std());
     }
 }
 

@@ -4,10 +4,12 @@ mod batch;
 mod health;
 mod intake;
 mod tasks;
+mod turn;
 
 use std::cell::Cell;
 use std::panic::{self, AssertUnwindSafe};
-use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, Weak};
 use std::thread::JoinHandle;
 
 pub(crate) use self::batch::after_batch;
@@ -42,6 +44,10 @@ struct BrokerThread {
     process: u32,
     health: Arc<Health>,
     intake: Arc<Intake<Job>>,
+    /// Weak, because the tasks own the client.
+    tasks: Weak<Tasks>,
+    /// See [`Embedded::forbid_loans`].
+    has_callbacks: AtomicBool,
 }
 
 thread_local! {
@@ -84,10 +90,10 @@ impl Embedded {
         let broker = builder.load(parent)?.start(runtime.handle(), None);
         let (intake, health) = (Arc::new(Intake::new()), Arc::<Health>::default());
         let (shared, jobs) = (broker.shared(), Arc::clone(&intake));
-        let status = Arc::clone(&health);
+        let (status, here) = (Arc::clone(&health), Here::default());
+        let tasks = Arc::downgrade(&here.tasks);
         let main = move || {
             CURRENT.set(Arc::as_ptr(&status).addr());
-            let here = Here::default();
             if panic::catch_unwind(AssertUnwindSafe(|| runtime.run(run(&shared, &status, &here, &jobs))))
                 .is_err()
             {
@@ -99,18 +105,19 @@ impl Embedded {
         };
         let thread = background::spawn(main).map_err(Cause::NoThread)?;
         let (thread, process) = (Mutex::new(Some(thread)), std::process::id());
-        let thread = BrokerThread { thread, process, health, intake };
+        let thread = BrokerThread { thread, process, health, intake, tasks, has_callbacks: false.into() };
         Ok(Self { broker, thread: Arc::new(thread) })
     }
 
     /// Runs the jobs in a task on the client's runtime.
     pub(crate) fn without_thread(broker: TicketBroker) -> Self {
-        let (thread, health) = Default::default();
+        let (thread, health, has_callbacks) = Default::default();
         let (process, intake) = (std::process::id(), Arc::new(Intake::new()));
-        let thread = Arc::new(BrokerThread { thread, process, health, intake });
+        let here = Here::default();
+        let tasks = Arc::downgrade(&here.tasks);
+        let thread = Arc::new(BrokerThread { thread, process, health, intake, tasks, has_callbacks });
         thread.health.set_running();
         let (shared, state) = (broker.shared(), Arc::clone(&thread));
-        let here = Here::default();
         broker.shared().spawn(async move { run(&shared, &state.health, &here, &state.intake).await });
         Self { broker, thread }
     }
@@ -126,12 +133,17 @@ impl Embedded {
         &self.broker
     }
 
+    pub(crate) fn shared(&self) -> &Shared {
+        &self.broker.0.0
+    }
+
     /// Wakes the client thread to start deferred jobs.
     pub(crate) fn wake(&self) {
         self.thread.intake.wake();
     }
 
     /// Runs a job on the client thread, or drops it if the thread has exited. Jobs run in order and must not block.
+    /// This ends any [loan](crate::broker::LoopLoan).
     pub(crate) fn run(&self, job: impl FnOnce(&Here) + Send + 'static) {
         // Dropped outside the mutex, because this may invoke a callback that submits again.
         drop(self.try_run(Box::new(job), WakePolicy::Now));
@@ -139,6 +151,7 @@ impl Embedded {
 
     /// Like [`run`](Self::run), but returns the job if the thread has exited.
     pub(crate) fn try_run(&self, job: Job, policy: WakePolicy) -> Result<(), Job> {
+        self.shared().lender.reclaim();
         self.thread.intake.try_push(job, policy)
     }
 
@@ -164,6 +177,7 @@ impl Embedded {
         if self.is_inherited() {
             return;
         }
+        self.shared().lender.reclaim();
         let health = self.check_thread();
         if !matches!(health, Err(Cause::ThreadFailed)) {
             self.broker.start_close();

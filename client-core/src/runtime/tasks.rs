@@ -15,6 +15,9 @@ use tokio::task::coop;
 
 use crate::system::mutex::Mutex;
 
+/// Bounds how often tasks wake each other within a [turn](Tasks::run_here). A read, its calls and a write take three rounds.
+const MAX_ROUNDS: usize = 8;
+
 /// The pending futures of a client thread. A future must not call these methods, even when it is dropped.
 #[derive(Default)]
 pub(crate) struct Tasks {
@@ -89,6 +92,29 @@ impl Tasks {
         }
     }
 
+    /// Calls `work`, and polls the woken tasks on this thread instead of waking the one that [serves](Self::serve) them.
+    pub(super) fn run_here(&self, work: impl FnOnce()) {
+        let server = self.ready.lock().server.take();
+        work();
+        let mut batch = Vec::new();
+        for round in 0.. {
+            let mut ready = self.ready.lock();
+            if ready.indices.is_empty() {
+                ready.server = ready.server.take().or(server);
+                return;
+            }
+            if round == MAX_ROUNDS {
+                break;
+            }
+            batch.append(&mut ready.indices);
+            drop(ready);
+            let mut pending = self.pending.lock();
+            let poll = async { batch.drain(..).for_each(|index| pending.poll_woken(index)) };
+            coop::unconstrained(poll).now_or_never();
+        }
+        server.inspect(Waker::wake_by_ref);
+    }
+
     /// Polls the tasks in the order in which they are woken. Never returns.
     pub(super) async fn serve(self: Arc<Self>) {
         let mut batch = Vec::new();
@@ -99,8 +125,7 @@ impl Tasks {
             drop(ready);
             let (mut pending, mut polled) = (self.pending.lock(), 0);
             for &index in batch.iter().take_while(|_| coop::has_budget_remaining()) {
-                pending.wakers[index].0.is_queued.swap(false, Ordering::AcqRel);
-                pending.poll(index);
+                pending.poll_woken(index);
                 polled += 1;
             }
             batch.drain(..polled);
@@ -114,6 +139,11 @@ impl Tasks {
 }
 
 impl Pending {
+    fn poll_woken(&mut self, index: usize) {
+        self.wakers[index].0.is_queued.swap(false, Ordering::AcqRel);
+        self.poll(index);
+    }
+
     fn poll(&mut self, index: usize) {
         let Some((_, slot)) = self.tasks.get_mut(index) else { return };
         let mut context = Context::from_waker(&self.wakers[index].1);

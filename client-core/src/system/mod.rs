@@ -7,6 +7,7 @@ pub(crate) mod environment;
 pub(crate) mod fork;
 pub(crate) mod mutex;
 pub(crate) mod padded;
+pub(crate) mod poller;
 pub(crate) mod threads;
 pub(crate) mod wakeup;
 #[cfg(windows)]

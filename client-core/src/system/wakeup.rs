@@ -9,7 +9,7 @@ pub(crate) use sockets::Wakeup;
 
 #[cfg(unix)]
 mod pipe {
-    use std::os::fd::AsRawFd as _;
+    use std::os::fd::{AsFd, AsRawFd as _, BorrowedFd};
 
     use super::io;
     use crate::system::descriptors::above_standard;
@@ -40,6 +40,12 @@ mod pipe {
         pub(crate) fn clear(&self) {
             let mut bytes = [0; 64];
             while rustix::io::read(&self.reader, &mut bytes).is_ok_and(|count| count == bytes.len()) {}
+        }
+    }
+
+    impl AsFd for Wakeup {
+        fn as_fd(&self) -> BorrowedFd<'_> {
+            self.reader.as_fd()
         }
     }
 }

@@ -24,6 +24,7 @@ mod hold;
 mod hosts;
 mod indeterminate;
 mod leaders;
+mod loans;
 mod long_waits;
 mod multi_lock;
 mod outages;
