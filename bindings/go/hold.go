@@ -82,7 +82,7 @@ func acquireAndRun[T Ticket | Tickets](
 	return true, runBlock(h, work)
 }
 
-// runBlock calls work, and tells the library how it has ended. The claim has already entered the block.
+// runBlock calls work, and reports to the library how it has ended. The claim has already entered the block.
 func runBlock[T Ticket | Tickets](h *holding, work func(context.Context, *T) error) (err error) {
 	// This stands if work panics or exits its goroutine.
 	ending, outerSignal := native.EndFailed, error(nil)

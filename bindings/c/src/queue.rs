@@ -138,7 +138,7 @@ pub unsafe extern "C" fn ticketing_submit(
 
 /// Starts a batch if is_open is nonzero, and otherwise ends it. During a batch, requests that are
 /// submitted to the queue may be deferred for up to 2 ms, so that they share one wake-up of the I/O
-/// thread and one write. Batches do not nest.
+/// thread and one write. For a queue that borrows, the limit is 10 ms. Batches do not nest.
 #[unsafe(no_mangle)]
 pub extern "C" fn ticketing_queue_batch(queue: QueueHandle, is_open: c_int) -> c_int {
     let change = if is_open == 0 { bridge::Queue::end_batch } else { bridge::Queue::start_batch };

@@ -15,6 +15,12 @@ use crate::status::TICKETING_NOT_HELD;
 /// Creates the slots of a language binding, with queue, and returns them in the event. The queue then
 /// serves only these slots. They stay valid after it is freed, so a block can outlast its client.
 ///
+/// With a nonzero mode, a busy queue borrows the connections of its client: ticketing_queue_take reads
+/// them, and the start of a call or the end of its batch writes them. Call ticketing_queue_fd afterwards,
+/// and take events with a wait of 0 whenever that descriptor is readable. The I/O thread takes the
+/// connections back within 10 ms of the last take. Only Linux has such loans. A program whose signal
+/// handlers can close a client or call exit must not borrow, because that could deadlock.
+///
 /// With slots, the binding names each call by a tag of its choice: the index of a slot in the low bits,
 /// and that slot's generation in the high bits. The call's ticket inherits the name. A name is never
 /// reused, so a stale one cannot affect the slot's next caller. These calls and tickets have no handles.
@@ -85,7 +91,11 @@ impl Request {
     pub(crate) unsafe fn run_in_slots(&self) -> Result<Option<Event>, Failure> {
         let mut event = Event::default();
         if self.operation == TICKETING_OP_SLOTS_OPEN {
-            event.slots.id = SLOTS.insert(QUEUES.get(self.queue.id)?.open_slots());
+            let queue = QUEUES.get(self.queue.id)?;
+            if self.mode != 0 {
+                queue.events.enable_loans(usize::MAX);
+            }
+            event.slots.id = SLOTS.insert(queue.open_slots());
             return Ok(Some(event));
         }
         if self.slots.id == 0 && !(TICKETING_OP_SLOTS_FREE..=TICKETING_OP_SLOT_FREE).contains(&self.operation)

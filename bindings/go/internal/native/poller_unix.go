@@ -23,6 +23,8 @@ func (q *Queue) openPoller() error {
 	if errno != 0 {
 		return errno
 	}
+	// NewFile adds only a non-blocking descriptor to the poller. A failure is reported below.
+	_ = syscall.SetNonblock(int(duplicate), true)
 	q.poller = os.NewFile(duplicate, "ticketing queue")
 	// A deadline can be set only if the poller has accepted the descriptor.
 	err := q.poller.SetReadDeadline(time.Time{})

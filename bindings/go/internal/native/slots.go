@@ -38,10 +38,8 @@ type Slots struct {
 	queue      *Queue
 	newChannel func() chan bool
 	all        atomic.Pointer[[]*slot] // by index; written under mu
-	waking     atomic.Int64            // goroutines that have a result, but have not resumed yet
-	isBatching atomic.Bool
-	isClosed   atomic.Bool   // written under mu
-	completed  chan struct{} // closed after the last call of closed slots
+	isClosed   atomic.Bool             // written under mu
+	completed  chan struct{}           // closed after the last call of closed slots
 
 	mu      sync.Mutex
 	unused  []Name // the next name of each unused slot
@@ -52,14 +50,17 @@ type Slots struct {
 func OpenSlots(newChannel func() chan bool) (*Slots, error) {
 	s := &Slots{newChannel: newChannel, completed: make(chan struct{})}
 	s.all.Store(new([]*slot))
+	open := func(queue C.ticketing_queue) {
+		const borrows = 1
+		request := C.ticketing_request{size: C.sizeof_ticketing_request, operation: C.TICKETING_OP_SLOTS_OPEN, queue: queue, mode: borrows}
+		s.handle = execute(&request).slots
+		// A ticket stays usable after Close, so only the garbage collector knows when the last one is gone.
+		runtime.AddCleanup(s, freeSlots, s.handle)
+	}
 	var err error
-	if s.queue, err = openQueue(s.receive); err != nil {
+	if s.queue, err = openQueue(open, s.receive); err != nil {
 		return nil, err
 	}
-	request := C.ticketing_request{size: C.sizeof_ticketing_request, operation: C.TICKETING_OP_SLOTS_OPEN, queue: s.queue.handle}
-	s.handle = execute(&request).slots
-	// A ticket stays usable after Close, so only the garbage collector knows when the last one is gone.
-	runtime.AddCleanup(s, freeSlots, s.handle)
 	return s, nil
 }
 
@@ -93,11 +94,14 @@ type Call struct {
 	result *Result // of a call that has run on the calling thread
 }
 
-// Start starts a request without blocking.
+// Start starts a request. It can yield to other goroutines, but never waits for the server.
 func (s *Slots) Start(r *Request) (Call, *Failure) {
 	call := Call{Name: s.startCall(), slots: s}
 	if r.Op == OpEnd {
 		call.ends = r.Target
+	}
+	if call.Name != 0 && s.queue.startBatch() {
+		defer s.queue.endBatch()
 	}
 	// Without a name, the client is closed, so the request cannot block. Running it yields the exact error.
 	result := r.execute(s.handle, call.Name)
@@ -151,10 +155,6 @@ func (c Call) await(ctx context.Context) (isEnded bool) {
 	if !hasEvent {
 		isEnded = <-events
 	}
-	// The last goroutine to resume ends the batch.
-	if s.waking.Add(-1) == 0 && s.isBatching.Swap(false) {
-		C.ticketing_queue_batch(s.queue.handle, 0)
-	}
 	return isEnded
 }
 
@@ -169,11 +169,6 @@ func (s *Slots) receive(event *C.ticketing_event) {
 			listener.Signal()
 		}
 		return
-	}
-	// While several goroutines are waking, their next requests share one write.
-	if s.waking.Add(1) > 1 && !s.isBatching.Load() {
-		C.ticketing_queue_batch(s.queue.handle, 1)
-		s.isBatching.Store(true)
 	}
 	slot.isEnded <- event.kind == C.TICKETING_EVENT_ENDED
 }
