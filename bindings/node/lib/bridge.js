@@ -35,6 +35,9 @@ const nextMicrotask = Promise.resolve();
 // A batch of this size is submitted mid-tick, so that the client thread and the server work in parallel.
 const MAX_BATCH = 32;
 
+// Only Node.js itself runs a libuv loop that can borrow the connections. Bun's libuv functions abort the process.
+const MAY_BORROW = !['bun', 'deno', 'electron'].some((runtime) => runtime in process.versions);
+
 // The encodings are defined in src/packets.rs.
 const RECORD_LENGTH = 3 + native.constants().acquireOptions.length;
 const [ACQUIRE, RELEASE, END_RETURNED, END_FAILED, END_CANCELLED, CANCEL] = [0, 1, 2, 3, 4, 5];
@@ -76,7 +79,7 @@ class Bridge {
   constructor(settings) {
     // The addon retains the callback, so a strong reference would keep an unused client from being garbage-collected.
     const self = new WeakRef(this);
-    const started = native.start(settings, () => {
+    const started = native.start(settings, MAY_BORROW, () => {
       const bridge = self.deref();
       if (bridge) bridge.#deliver();
     });

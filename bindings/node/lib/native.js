@@ -13,7 +13,7 @@
  * @property {(name: Uint8Array) => string} keyFor
  * @property {(lock: object, remaining: number) => string} formatGrant
  * @property {() => object} newWatch
- * @property {(settings: object, deliver: () => void) => any} start A `Core`, or a `Failure`.
+ * @property {(settings: object, mayBorrow: boolean, deliver: () => void) => any} start A `Core`, or a `Failure`.
  * @property {() => [code: string, message: string] | null} takeWarning
  * @property {new () => Core} Core
  * @property {() => { address: string, stop(): void }} startLocalServer

@@ -11,6 +11,7 @@ use ticketing::bridge::{
 use ticketing::{ConnectionStatus, Domain, ErrorKind, Place, Share};
 
 use crate::elector::Candidate;
+use crate::event_loop::EventLoop;
 use crate::failure::Failure;
 use crate::options::{acquire_args, campaign_args};
 use crate::packets::name;
@@ -31,6 +32,7 @@ pub struct Core {
     client: Option<Client>,
     queue: Queue,
     waker: Arc<Waker>,
+    event_loop: Option<EventLoop>,
     subscription: Option<Subscription>,
     logs: Option<Queue>,
     /// The domain of the last [`Granted`], which JavaScript also stores.
@@ -45,9 +47,15 @@ type Claimed = Either7<Granted, [u32; 2], Status, Failure, (), u128, Null>;
 /// A warning about `keep`, or a failure.
 type Problem = Either<String, Failure>;
 
-/// Starts a client, which connects in the background. `deliver` is called when calls have completed.
+/// Starts a client, which connects in the background. `deliver` is called when calls may have completed. With
+/// `may_borrow`, the runtime's event loop is libuv's.
 #[napi(catch_unwind)]
-pub fn start(settings: Settings, deliver: Function<'_, (), ()>) -> napi::Result<Either<Core, Failure>> {
+pub fn start(
+    env: &Env,
+    settings: Settings,
+    may_borrow: bool,
+    deliver: Function<'_, (), ()>,
+) -> napi::Result<Either<Core, Failure>> {
     let client = match settings.try_into().and_then(Client::open) {
         Ok(client) => Some(client),
         Err(error) => return Ok(Either::B(error.into())),
@@ -57,7 +65,17 @@ pub fn start(settings: Settings, deliver: Function<'_, (), ()>) -> napi::Result<
     let remote = Arc::clone(&waker);
     let queue = Queue::with_callback(move || remote.wake());
     let slots = Slots::new(&queue);
-    Ok(Either::A(Core { slots, client, queue, waker, subscription: None, logs: None, domain: None }))
+    let event_loop = may_borrow.then(|| EventLoop::attach(*env, &queue, &deliver)).flatten();
+    Ok(Either::A(Core {
+        slots,
+        client,
+        queue,
+        waker,
+        event_loop,
+        subscription: None,
+        logs: None,
+        domain: None,
+    }))
 }
 
 /// Creates a watch for [`Core::status`].
@@ -73,6 +91,7 @@ impl Core {
     #[napi(catch_unwind)]
     pub fn send(&self, records: Float64ArraySlice<'_>, count: u32, keys: Vec<String>) {
         if let (Some(client), Some(records)) = (&self.client, records.as_chunks().0.get(..count as usize)) {
+            self.event_loop.as_ref().inspect(|it| it.start_batch());
             self.slots.send_all(packets::decode(records, keys, client, self.subscription.is_some()));
         }
     }
@@ -210,6 +229,7 @@ impl Core {
         self.slots.close();
         self.queue.close();
         self.waker.close();
+        self.event_loop = None;
     }
 
     /// Reports the signals of a ticket to [`drain`](Core::drain), and auto-renews it if `up_to` is given.
@@ -376,6 +396,7 @@ impl Core {
         let request = self.client.as_ref().ok_or_else(closed).and_then(|client| request(client, &self.slots));
         let request =
             numbered(request.unwrap_or_else(Request::from), name(slot), self.subscription.is_some());
+        self.event_loop.as_ref().inspect(|it| it.start_batch());
         self.slots.send(Packet::Start { slot: name(slot), request });
     }
 }

@@ -5,8 +5,7 @@
 //! (`packets`). Promises, signals, error classes and disposal are implemented in `lib/`.
 //!
 //! Each Node environment (the main thread and each worker) has its own objects. When one exits, Node
-//! finalizes them, which is the only cleanup needed: requests are cancelled, tickets are released, and
-//! the client closes.
+//! finalizes them, so requests are cancelled, tickets are released, and the client closes.
 
 #![allow(unsafe_code, reason = "the napi macros expand to unsafe code")]
 #![allow(clippy::needless_pass_by_value, reason = "napi passes arguments by value")]
@@ -14,6 +13,7 @@
 
 mod client;
 mod elector;
+mod event_loop;
 mod failure;
 #[cfg(feature = "seeded-faults")]
 mod faults;
