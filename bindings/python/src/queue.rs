@@ -5,6 +5,9 @@ use std::io;
 use pyo3::prelude::*;
 use ticketing::bridge::{self, Event};
 
+/// With this many calls in one loop iteration, the interpreter is the bottleneck, and a loan would cost a fifth of the rate.
+const MAX_BURST: usize = 32;
+
 /// A completion queue, whose descriptor is readable while it has completions.
 #[pyclass(frozen, module = "ticketing._ticketing")]
 pub(crate) struct Queue(pub(crate) bridge::Queue);
@@ -14,6 +17,15 @@ impl Queue {
     #[new]
     fn new() -> io::Result<Self> {
         bridge::Queue::with_descriptor().map(Self)
+    }
+
+    /// For an event loop, which must call it before `fileno`.
+    fn enable_loans(&self) {
+        self.0.enable_loans(MAX_BURST);
+    }
+
+    fn has_loan(&self) -> bool {
+        self.0.has_loan()
     }
 
     fn fileno(&self) -> i32 {

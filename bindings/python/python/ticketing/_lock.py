@@ -140,9 +140,8 @@ class LockBase[H: TicketBase]:
             # Like `_exit`, whose coroutine would slow down every block.
             await run(end)
 
-    @guarded_exit("self._ticket")
-    async def __aexit__(self, scope: Scope, error: BaseException | None) -> None:
-        await self._exit(scope, error)
+    # A method that awaited `_exit` would cost every block another coroutine.
+    __aexit__ = guarded_exit("self._ticket")(_exit)
 
     def _acquire_sync(self) -> H:
         handle = (run_sync if self._stop is None else self._stop._run_sync)(self._request)

@@ -66,6 +66,7 @@ def loop_mailbox(loop: asyncio.AbstractEventLoop) -> Mailbox:
     mailboxes = current_process().mailboxes
     if (mailbox := mailboxes.get(loop)) is None:
         mailbox = Mailbox()
+        mailbox.queue.enable_loans()
         reader = _Reader(mailbox, loop, mailboxes).deliver
         try:
             loop.add_reader(mailbox.queue.fileno(), reader)

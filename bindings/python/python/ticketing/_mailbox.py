@@ -48,16 +48,17 @@ class Mailbox:
     def start(self, loop: asyncio.AbstractEventLoop, request: Request) -> tuple[asyncio.Future[None], Call, int]:
         """Like `submit`, with a new future and its tag. The caller must claim or `withdraw` the call.
 
-        The requests of one loop iteration share a wake-up of the client thread, unless there is only one caller. If the
-        loop blocks or stops first, the core sends them within 2 ms.
+        The requests of one loop iteration share a write, unless there is only one caller. If the loop blocks or stops
+        first, the core sends them within 10 ms.
         """
         if not self._is_batching and self.pending:
             loop.call_soon(self._end_batch)
             self._is_batching = True
             self.queue.start_batch()
-        tag = next(self.tags)
+        # First, so that the server already works while the future is created. Only this thread delivers the completion.
+        call = request.submit(self.queue, tag := next(self.tags))
         future = self.pending[tag] = loop.create_future()
-        return future, request.submit(self.queue, tag), tag
+        return future, call, tag
 
     def wait_again(self, loop: asyncio.AbstractEventLoop, tag: int) -> asyncio.Future[None]:
         """Returns the future of a call whose claim has started the renewal of a late grant."""
