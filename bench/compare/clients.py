@@ -1,12 +1,15 @@
 """The comparison of client libraries: tasks acquire and release locks as fast as they can."""
 
+import contextlib
 import json
 import os
+import select
 import shutil
 import subprocess
 import sys
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Any, Self
 
 import results
 import servers
@@ -14,11 +17,14 @@ from report import Column, Row, Table
 
 HERE = Path(__file__).resolve().parent
 
-#: The timeout of one worker.
+#: The timeout of one workload.
 TIMEOUT_SECS = 300
 
+#: The duration of each workload's unmeasured run. JIT compilers need longer.
+WARM_UP_SECS = {"Python": 0.2, "asyncio": 0.2, "Node": 0.5, "Go": 0.2, "Java": 3.0}
+
 #: The command of each language's worker. `cargo xtask compare` sets the variables if it has built those workers.
-WORKERS = {"Python": [sys.executable, f"{HERE}/worker.py"]}
+WORKERS = {"Python": [sys.executable, f"{HERE}/worker.py"], "asyncio": [sys.executable, f"{HERE}/worker_asyncio.py"]}
 if (node := shutil.which("node")) and (HERE / "node_modules").exists():
     WORKERS["Node"] = [node, f"{HERE}/worker.mjs"]
 if go_worker := os.environ.get("COMPARE_GO_WORKER"):
@@ -27,6 +33,38 @@ if java_worker := os.environ.get("COMPARE_JAVA_WORKER"):
     WORKERS["Java"] = ["java", "-jar", java_worker]
 
 TOOLCHAINS = {"Node": "Node 26 or newer with npm", "Go": "Go 1.27 or newer", "Java": "JDK 25 or newer with Maven"}
+
+
+class Worker:
+    """A process with one client, which runs workloads on request."""
+
+    def __init__(self, language: str, client: str, address: str, max_tasks: int) -> None:
+        self._language = language
+        command = [*WORKERS[language], client, address, f"--tasks={max_tasks}"]
+        self._process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        # The worker closes its client and exits at the end of its input.
+        with contextlib.suppress(subprocess.TimeoutExpired):
+            self._process.communicate(timeout=10)
+        self._process.kill()
+        self._process.wait()
+
+    def warm_up(self, tasks: int, keys: int, is_quick: bool) -> None:
+        self.measure(tasks, keys, WARM_UP_SECS[self._language] / (10 if is_quick else 1))
+
+    def measure(self, tasks: int, keys: int, secs: float) -> dict[str, Any]:
+        assert self._process.stdin and self._process.stdout
+        os.write(self._process.stdin.fileno(), f"{tasks} {keys} {secs}\n".encode())
+        if not select.select([self._process.stdout], [], [], TIMEOUT_SECS)[0]:
+            self._process.kill()
+            raise TimeoutError(f"worker timed out after {TIMEOUT_SECS} s")
+        if not (line := self._process.stdout.readline()):
+            raise RuntimeError(f"worker exited with status {self._process.wait(TIMEOUT_SECS)}")
+        return dict(json.loads(line))
 
 
 @dataclass(frozen=True)
@@ -52,9 +90,11 @@ class Contender:
         label = "Ticketing" if self.client.startswith("ticketing") else self.name
         return Row(table, group, label, tasks, "yes" if self.client.startswith(("ticketing", "etcd")) else "no")
 
-    def measure(self, address: str, sizes: list[str]) -> results.Sample:
-        command = [*WORKERS[self.language], self.client, address, *sizes]
-        return results.read(json.loads(subprocess.check_output(command, stdin=subprocess.DEVNULL, timeout=TIMEOUT_SECS)))
+    def measure(self, address: str, tasks: int, keys: int, secs: float, is_quick: bool) -> results.Sample:
+        with Worker(self.language, self.client, address, tasks) as worker:
+            worker.warm_up(tasks, tasks, is_quick)
+            worker.warm_up(tasks, keys, is_quick)
+            return results.read(worker.measure(tasks, tasks, secs), worker.measure(tasks, keys, secs))
 
 
 #: Each group has one language and one level of durability, and starts with Ticketing.

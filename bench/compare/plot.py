@@ -1,4 +1,4 @@
-"""Plots one table as an SVG, with a panel for the rate and an equally large one for the wait."""
+"""Plots one table as an SVG, with two equally large panels, usually for the rate and the wait."""
 
 import html
 from collections.abc import Iterator
@@ -48,7 +48,8 @@ def draw(rows: list[report.Row]) -> str:
         y += ROW
         baselines.append(y)
         parts.append(f'<text x="{MARGIN}" y="{y}">{html.escape(name)}<tspan class="small" dx="8">{detail}</tspan></text>')
-    for x, column, hint in zip((left, left + panel), table.plotted, ("higher is better", "lower is better")):
+    for x, column in zip((left, left + panel), table.plotted):
+        hint = "lower is better" if column.figure.endswith("_ms") else "higher is better"
         parts += [_text(x, 58, column.title, "head"), _text(x, 74, hint, "small"), *_bars(rows, column.figure, x, panel - VALUE, baselines)]
     rounds, height = min(len(row.samples) for row in rows), y + 48
     return "\n".join(
@@ -65,6 +66,8 @@ def draw(rows: list[report.Row]) -> str:
 
 def _detail(row: report.Row) -> str:
     """Only a workload that writes to a database can be fenced."""
+    if not row.waiters:
+        return ""
     return f"{row.waiters:,} waiters" + (f", {FENCING[row.fencing]}" if row.table.fencing_title == "Fenced" else "")
 
 

@@ -22,7 +22,7 @@ class Table:
     title: str
     fencing_title: str
     columns: tuple[Column, ...]
-    #: The rate and the duration that the chart shows.
+    #: The two figures that the chart shows.
     plotted: tuple[Column, Column]
 
 
@@ -45,6 +45,7 @@ class Row:
     #: Ratios compare only the rows of one group that have the same number of waiters. It names the durability class.
     group: str
     label: str
+    #: 0 if it differs between the columns.
     waiters: int
     fencing: str
     #: By round. A round is missing if its run failed.
@@ -89,12 +90,15 @@ def markdown(rows: list[Row], rounds: int) -> str:
     """Formats the rows of one table. Notes below it list missing rounds, errors and violations."""
     table = rows[0].table
     titles = [title for column in table.columns for title in [column.title, *["Ratio"] * column.has_ratio]]
-    lines = [["Class", "Lock", table.fencing_title, "Waiters", *titles], ["---"] * 3 + ["--:"] * (1 + len(titles))]
+    titles = ["Waiters", *titles] if rows[0].waiters else titles
+    lines = [["Class", "Lock", table.fencing_title, *titles], ["---"] * 3 + ["--:"] * len(titles)]
     # If a group has several of our rows, the first is the baseline.
     ours = {(row.group, row.waiters): row for row in reversed(rows) if row.is_ours}
     notes, previous_group = "", ""
     for row in rows:
-        cells = ["" if row.group == previous_group else row.group, f"**{row.label}**" if row.is_ours else row.label, row.fencing, f"{row.waiters:,}"]
+        cells = ["" if row.group == previous_group else row.group, f"**{row.label}**" if row.is_ours else row.label, row.fencing]
+        waiters = [f"{row.waiters:,}"] if row.waiters else []
+        cells += waiters
         previous_group = row.group
         baseline = None if row.is_ours else ours.get((row.group, row.waiters))
         for column in table.columns:
@@ -106,7 +110,8 @@ def markdown(rows: list[Row], rounds: int) -> str:
         if len(row.samples) < rounds:
             problems.append(f"only {len(row.samples)} of {rounds} rounds completed")
         if problems:
-            notes += f"\n- {row.group}, {row.label}, {row.waiters:,} waiters: {'; '.join(problems)}."
+            name = ", ".join([row.group, row.label, *(f"{count} waiters" for count in waiters)])
+            notes += f"\n- {name}: {'; '.join(problems)}."
     body = "\n".join(f"| {' | '.join(cells)} |" for cells in lines)
     return f"{table.title}. {caption(rounds)}:\n\n{body}\n{notes}".rstrip()
 

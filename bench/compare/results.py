@@ -21,20 +21,25 @@ class Sample:
     overlaps: int = 0
 
 
-def read(report: dict[str, Any]) -> Sample:
-    """Parses a worker's output. The waits are those of the contended workload."""
-    served = report["contended"]["served"]
+def read(alone: dict[str, Any], contended: dict[str, Any]) -> Sample:
+    """Parses a worker's output for two workloads. The waits are those of the contended one."""
+    served = contended["served"]
     waits_ms = sorted(wait_us / 1000 for key in served for _, wait_us in key)
     figures = dict(
-        alone_per_sec=report["alone"]["cycles_per_sec"],
-        contended_per_sec=report["contended"]["cycles_per_sec"],
+        alone_per_sec=alone["cycles_per_sec"],
+        contended_per_sec=contended["cycles_per_sec"],
         median_wait_ms=waits_ms[len(waits_ms) // 2],
         p99_wait_ms=waits_ms[len(waits_ms) * 99 // 100],
         longest_wait_ms=waits_ms[-1],
         most_overtaken=max(overtaken([arrival for arrival, _ in key]) for key in served),
     )
-    overlaps = report["alone"]["violations"] + report["contended"]["violations"]
-    return Sample(figures, describe_overlaps(overlaps), versions=report["versions"].split("; "), overlaps=overlaps)
+    return sample(figures, alone, contended)
+
+
+def sample(figures: dict[str, float], *reports: dict[str, Any]) -> Sample:
+    """Adds the violations and the versions in one worker's reports."""
+    overlaps = sum(report["violations"] for report in reports)
+    return Sample(figures, describe_overlaps(overlaps), versions=reports[0]["versions"].split("; "), overlaps=overlaps)
 
 
 def overtaken(arrivals: list[int]) -> int:

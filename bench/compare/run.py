@@ -19,6 +19,7 @@ from functools import partial
 from pathlib import Path
 
 import batch_sale
+import callers
 import clients
 import features
 import packet_loss
@@ -30,7 +31,7 @@ from results import Sample
 
 RESULTS = Path(__file__).resolve().parents[2] / "target/compare/results"
 
-Run = clients.Contender | features.Run | batch_sale.Run | sale.Run | packet_loss.Run
+Run = clients.Contender | callers.Run | features.Run | batch_sale.Run | sale.Run | packet_loss.Run
 Rows = dict[Run, report.Row]
 
 
@@ -50,10 +51,11 @@ def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--tasks", type=between(int, 1, 64), default=16, help="concurrent tasks [default: %(default)s]")
     parser.add_argument("--keys", type=between(int, 1, 64), default=4, help="locks in the contended workload [default: %(default)s]")
-    parser.add_argument("--secs", type=between(float, 0.1, 30), default=1.0, help="seconds per workload and round [default: %(default)s]")
-    parser.add_argument("--rounds", type=between(int, 1, 1000), help="rounds [default: 5, or 1 with both --sale and --only]")
+    parser.add_argument("--secs", type=between(float, 0.1, 30), help="seconds per workload and round [default: 1, or 0.3 with --callers]")
+    parser.add_argument("--rounds", type=between(int, 1, 1000), help="rounds [default: 5, 15 with --callers, or 1 with both --sale and --only]")
     parser.add_argument("--only", metavar="TEXT", action="append", help="instead of the published runs, select all whose name contains this; can be repeated")
     benchmark = parser.add_mutually_exclusive_group()
+    benchmark.add_argument("--callers", action="store_true", help="benchmark each SDK with 1, 16 and 64 callers on their own keys instead")
     benchmark.add_argument("--sale", action="store_true", help="benchmark the sales instead, which have fixed sizes")
     benchmark.add_argument("--features", action="store_true", help="benchmark single features in Node.js instead, on loopback and with a delay")
     benchmark.add_argument("--network", action="store_true", help="benchmark clusters on a network with delay and packet loss instead; requires root")
@@ -71,9 +73,9 @@ def parse_arguments() -> argparse.Namespace:
             parser.error(f"{option}: expected a file, but this is a directory: {path}")
     if arguments.redraw and not (arguments.results and arguments.results.is_file()):
         parser.error("--redraw requires an existing --results file")
-    if arguments.quick:
-        arguments.secs = 0.1
-    arguments.rounds = arguments.rounds or (1 if arguments.quick or (arguments.sale and arguments.only) else 5)
+    secs, rounds = (0.3, 15) if arguments.callers else (1.0, 5)
+    arguments.secs = 0.1 if arguments.quick else arguments.secs or secs
+    arguments.rounds = arguments.rounds or (1 if arguments.quick or (arguments.sale and arguments.only) else rounds)
     arguments.results = arguments.results or RESULTS / time.strftime(f"%Y%m%d-%H%M%S-{os.getpid()}.jsonl")
     return arguments
 
@@ -95,7 +97,7 @@ def load(rows: Rows, arguments: argparse.Namespace) -> None:
 @contextlib.contextmanager
 def prepare(runs: list[Run], arguments: argparse.Namespace) -> Iterator[dict[Run, Callable[[], Sample | None]]]:
     """Starts the servers that the runs share. Yields the function that measures each run, if its programs are installed."""
-    contenders = [run for run in runs if isinstance(run, clients.Contender)]
+    contenders = [run for run in runs if isinstance(run, clients.Contender | callers.Run)]
     singles = [run for run in runs if isinstance(run, features.Run)]
     for language in sorted(({each.language for each in contenders} | {"Node" for _ in singles}) - clients.WORKERS.keys()):
         print(f"skipping {language} clients: install {clients.TOOLCHAINS[language]}, and run cargo xtask compare", file=sys.stderr)
@@ -106,10 +108,12 @@ def prepare(runs: list[Run], arguments: argparse.Namespace) -> Iterator[dict[Run
     missing = {run: run.missing() for run in runs if isinstance(run, packet_loss.Run)}
     for need in sorted(set(filter(None, missing.values()))):
         print(f"skipping the runs that require {need}", file=sys.stderr)
-    sizes = [f"--tasks={arguments.tasks}", f"--keys={arguments.keys}", f"--secs={arguments.secs}"]
-    with servers.start([batch_sale.DATABASE] if batches else sorted(systems)) as addresses:
+    sizes = arguments.tasks, arguments.keys, arguments.secs, arguments.quick
+    with servers.start([batch_sale.DATABASE] if batches else sorted(systems)) as addresses, contextlib.ExitStack() as workers:
+        started = [(run, addresses[run.system]) for run in contenders if run.system in addresses]
         yield {
-            **{run: partial(run.measure, addresses[run.system], sizes) for run in contenders if run.system in addresses},
+            **{run: partial(run.measure, address, *sizes) for run, address in started if isinstance(run, clients.Contender)},
+            **{run: callers.Rounds(run, address, arguments.secs, arguments.quick, workers) for run, address in started if isinstance(run, callers.Run)},
             **{run: partial(run.measure, addresses, arguments.secs) for run in singles if addresses.keys() >= set(run.systems)},
             **{run: partial(batch_sale.measure, run, addresses[batch_sale.DATABASE], arguments.quick) for run in batches if addresses},
             **{run: partial(sale.measure, run, arguments.quick) for run in runs if isinstance(run, sale.Run)},
@@ -175,7 +179,7 @@ def main() -> int:
         # Raise an exception, so that the servers are stopped.
         signal.signal(interruption, lambda number, _: sys.exit(128 + number))
     runs: list[Run] = [*batch_sale.RUNS, *sale.RUNS] if arguments.sale else [*packet_loss.RUNS] if arguments.network else [*clients.CONTENDERS]
-    runs = [*features.RUNS] if arguments.features else runs
+    runs = [*features.RUNS] if arguments.features else [*callers.RUNS] if arguments.callers else runs
     if arguments.list:
         print(*(f"{run}{' (published)' * run.is_published}" for run in runs), sep="\n")
         return 0

@@ -1,8 +1,7 @@
-// Tasks acquire and release locks through one client: first one lock each, then shared locks.
+// Tasks acquire and release locks through one client. `worker.py` describes the interface.
 //
-//   node worker.mjs ticketing 127.0.0.1:5225 --tasks 16 --keys 4 --secs 1
+//   echo 16 4 1 | node worker.mjs ticketing 127.0.0.1:5225
 //
-// Prints one line of JSON, which `results.py` reads. `worker.py` does the same in Python.
 // With `--feature`, it runs a workload of `features.mjs` instead.
 
 import { createRequire, findPackageJSON } from 'node:module';
@@ -16,7 +15,7 @@ const require = createRequire(import.meta.url);
 /** The lease TTL of the other clients, which is longer than any round. */
 const LEASE_SECS = 60;
 
-/** The duration of each workload's unmeasured run, as a fraction of the measured one. The JIT compiler needs it. */
+/** The duration of each feature's unmeasured run, as a fraction of the measured one. The JIT compiler needs it. */
 const WARM_UP = 0.5;
 
 const version = (name) => `${name} ${require(findPackageJSON(name, import.meta.url)).version}`;
@@ -95,6 +94,7 @@ async function redisSemaphore(addresses) {
 
 const CLIENTS = {
   ticketing,
+  bare: async (address) => (await import('./wire.mjs')).bare(address),
   redlock,
   redlock_eager: (address) => redlock(address, { retryDelay: 1, retryJitter: 1 }),
   redlock_5ms: (address) => redlock(address, { retryDelay: 5, retryJitter: 5 }),
@@ -117,7 +117,9 @@ class Key {
   async visit(client, task) {
     const arrival = this.#arrivals++;
     const start = performance.now();
-    await client.hold(this.name, async () => {
+    await client.hold(this.name, async (_ticket, signal) => {
+      // Only Ticketing has a signal.
+      signal?.throwIfAborted();
       this.served.push([arrival, Math.round((performance.now() - start) * 1000)]);
       this.violations += this.#holder === null ? 0 : 1;
       this.#holder = task;
@@ -153,20 +155,21 @@ async function measure(client, tasks, keys, secs) {
 const text = { type: 'string' };
 const { positionals, values } = parseArgs({ allowPositionals: true, options: { tasks: text, keys: text, secs: text, feature: text } });
 const [name, address, database] = positionals;
-const [tasks, keys, secs] = [values.tasks, values.keys, values.secs].map(Number);
-
-async function measureCycles(client) {
-  await measure(client, tasks, tasks, secs * WARM_UP);
-  await measure(client, tasks, keys, secs * WARM_UP);
-  return { alone: await measure(client, tasks, tasks, secs), contended: await measure(client, tasks, keys, secs) };
-}
 
 const client = await CLIENTS[name](address);
+
+async function print(report) {
+  console.log(JSON.stringify({ versions: `Node.js ${process.versions.node}; ${await client.versions()}`, ...report }));
+}
+
 // The first lock may have to connect.
 await client.hold('compare-warm-up', pause);
-if (secs > 0) {
-  const sizes = { tasks, keys, secs, warmUpSecs: secs * WARM_UP, database };
-  const report = await (values.feature ? measureFeature(values.feature, client, sizes) : measureCycles(client));
-  console.log(JSON.stringify({ versions: `Node.js ${process.versions.node}; ${await client.versions()}`, ...report }));
+if (values.feature) {
+  const [tasks, keys, secs] = [values.tasks, values.keys, values.secs].map(Number);
+  if (secs > 0) await print(await measureFeature(values.feature, client, { tasks, keys, secs, warmUpSecs: secs * WARM_UP, database }));
+} else {
+  for await (const line of require('node:readline').createInterface(process.stdin)) {
+    await print(await measure(client, ...line.split(' ').map(Number)));
+  }
 }
 await client.close();

@@ -1,11 +1,11 @@
-"""Threads acquire and release locks through one client: first one lock each, then shared locks.
+"""Threads acquire and release locks through one client.
 
-    python worker.py ticketing 127.0.0.1:5225 --tasks 16 --keys 4 --secs 1
+    echo 16 4 1 | python worker.py ticketing 127.0.0.1:5225
 
-Prints one line of JSON, which `results.py` reads. `worker.mjs` does the same in JavaScript.
+Each line of input has the tasks, keys and seconds of a workload, and produces one line of JSON, which `results.py` reads.
+The workers of the other languages have the same interface.
 """
 
-import argparse
 import base64
 import concurrent.futures
 import contextlib
@@ -18,13 +18,13 @@ import time
 import urllib.request
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager
+from functools import partial
 from typing import Any
+
+import wire
 
 #: The lease TTL of the other clients, which is longer than any round.
 LEASE_SECS = 60
-
-#: The duration of each workload's unmeasured run, as a fraction of the measured one.
-WARM_UP = 0.2
 
 #: Returns the context manager that holds a key.
 Lock = Callable[[str], AbstractContextManager[Any]]
@@ -35,7 +35,21 @@ def ticketing(address: str) -> Iterator[tuple[Lock, str]]:
     import ticketing
 
     with ticketing.TicketBroker([address]) as broker:
-        yield broker.hold, version("ticketing")
+
+        @contextlib.contextmanager
+        def lock(key: str) -> Iterator[None]:
+            with broker.hold(key) as ticket:
+                if ticket.should_stop():
+                    raise RuntimeError("lock lost")
+                yield
+
+        yield lock, version("ticketing")
+
+
+@contextlib.contextmanager
+def bare(address: str) -> Iterator[tuple[Lock, str]]:
+    with wire.connect(address) as connection:
+        yield partial(wire.Hold, wire.Blocking(connection).call), "protocol 1"
 
 
 @contextlib.contextmanager
@@ -160,15 +174,15 @@ def version(package: str) -> str:
 
 CLIENTS = {
     client.__name__: client
-    for client in (ticketing, redis_py, redis_py_eager, python_redis_lock, psycopg, kazoo, etcd)
+    for client in (ticketing, bare, redis_py, redis_py_eager, python_redis_lock, psycopg, kazoo, etcd)
 }
 
 
 class Key:
     """One lock and its observations."""
 
-    def __init__(self, name: str) -> None:
-        self.name = name
+    def __init__(self, number: int) -> None:
+        self.name = f"compare-{time.time_ns()}-{number}"
         # `next` on this iterator is atomic, so threads can share it.
         self._arrivals = iter(range(sys.maxsize))
         #: In grant order: the arrival number, and the wait in microseconds.
@@ -176,65 +190,63 @@ class Key:
         self.violations = 0
         self._holder: int | None = None
 
-    def visit(self, lock: Lock, task: int) -> None:
-        block = lock(self.name)
-        arrival, start = next(self._arrivals), time.perf_counter_ns()
-        with block:
-            self.served.append((arrival, (time.perf_counter_ns() - start) // 1000))
-            self.violations += self._holder is not None
-            self._holder = task
-            # Yield, so that another task would enter if the lock allowed it.
-            time.sleep(0)
-            self.violations += self._holder != task
-            self._holder = None
+    def arrive(self) -> tuple[int, int]:
+        return next(self._arrivals), time.perf_counter_ns()
+
+    def enter(self, task: int, arrival: int, start: int) -> None:
+        self.served.append((arrival, (time.perf_counter_ns() - start) // 1000))
+        self.violations += self._holder is not None
+        self._holder = task
+
+    def leave(self, task: int) -> None:
+        self.violations += self._holder != task
+        self._holder = None
 
 
 def measure(lock: Lock, tasks: int, keys: int, secs: float) -> dict[str, Any]:
     """Distributes the tasks over the keys and cycles for `secs` seconds."""
-    names = [f"compare-{time.time_ns()}-{number}" for number in range(keys)]
-    visited = [Key(name) for name in names]
+    visited = [Key(number) for number in range(keys)]
     cycles = [0] * tasks
     ready = threading.Barrier(tasks)
 
     def work(task: int) -> None:
         # The first lock of a thread may have to connect.
-        with lock(f"{names[0]}-warm-up-{task}"):
+        with lock(f"{visited[0].name}-warm-up-{task}"):
             pass
         ready.wait(LEASE_SECS)
-        end = time.monotonic() + secs
+        key, end = visited[task % keys], time.monotonic() + secs
         while time.monotonic() < end:
-            visited[task % keys].visit(lock, task)
+            block, arrival = lock(key.name), key.arrive()
+            with block:
+                key.enter(task, *arrival)
+                # Yield, so that another task would enter if the lock allowed it.
+                time.sleep(0)
+                key.leave(task)
             cycles[task] += time.monotonic() < end
 
     with concurrent.futures.ThreadPoolExecutor(tasks) as pool:
         for _ in pool.map(work, range(tasks)):
             pass
+    return summarize(visited, sum(cycles), secs)
+
+
+def summarize(visited: list[Key], cycles: int, secs: float) -> dict[str, Any]:
     return {
-        "cycles_per_sec": sum(cycles) / secs,
+        "cycles_per_sec": cycles / secs,
         "served": [key.served for key in visited],
         "violations": sum(key.violations for key in visited),
     }
 
 
-def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("client", choices=CLIENTS)
-    parser.add_argument("address")
-    parser.add_argument("--tasks", type=int, required=True)
-    parser.add_argument("--keys", type=int, required=True)
-    parser.add_argument("--secs", type=float, required=True)
-    arguments = parser.parse_args()
-    tasks, secs = arguments.tasks, arguments.secs
-    with CLIENTS[arguments.client](arguments.address) as (lock, versions):
-        for keys in (tasks, arguments.keys):
-            measure(lock, tasks, keys, secs * WARM_UP)
-        report = {
-            "versions": versions,
-            "alone": measure(lock, tasks, tasks, secs),
-            "contended": measure(lock, tasks, arguments.keys, secs),
-        }
-    print(json.dumps(report))
+def serve(workload: Callable[[int, int, float], dict[str, Any]], versions: str) -> None:
+    for tasks, keys, secs in map(str.split, sys.stdin):
+        print(json.dumps({"versions": versions, **workload(int(tasks), int(keys), float(secs))}), flush=True)
+
+
+def main(client: str, address: str) -> None:
+    with CLIENTS[client](address) as (lock, versions):
+        serve(partial(measure, lock), versions)
 
 
 if __name__ == "__main__":
-    main()
+    main(*sys.argv[1:3])

@@ -30,6 +30,7 @@ type client struct {
 
 var clients = map[string]func(address string, tasks int) client{
 	"ticketing":       connectTicketing,
+	"bare":            connectWire,
 	"etcd":            connectEtcd,
 	"redsync":         redsyncOn(connectGoRedis),
 	"redsync_eager":   redsyncOn(connectGoRedis, redsync.WithRetryDelay(time.Millisecond)),

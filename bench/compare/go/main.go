@@ -1,11 +1,10 @@
-// Goroutines acquire and release locks through one client: first one lock each, then shared locks.
+// Goroutines acquire and release locks through one client. `worker.py` describes the interface.
 //
-//	compare-worker ticketing 127.0.0.1:5225 --tasks 64 --keys 4 --secs 1
-//
-// Prints one line of JSON, which `results.py` reads. `worker.py` does the same in Python.
+//	echo 64 4 1 | compare-worker ticketing 127.0.0.1:5225
 package main
 
 import (
+	"bufio"
 	"encoding/json"
 	"flag"
 	"fmt"
@@ -16,9 +15,6 @@ import (
 	"sync/atomic"
 	"time"
 )
-
-// warmUp is the duration of each workload's unmeasured run, as a fraction of the measured one.
-const warmUp = 0.2
 
 // A key is one lock and its observations.
 type key struct {
@@ -74,29 +70,30 @@ func measure(c client, tasks, keyCount int, secs float64) map[string]any {
 	for i := range keys {
 		served[i] = keys[i].served
 	}
-	return map[string]any{"cycles_per_sec": float64(cycles.Load()) / secs, "served": served, "violations": violations.Load()}
+	return map[string]any{"versions": c.versions, "cycles_per_sec": float64(cycles.Load()) / secs, "served": served, "violations": violations.Load()}
 }
 
 func main() {
-	tasks, keys := flag.Int("tasks", 64, "concurrent tasks"), flag.Int("keys", 4, "locks in the contended workload")
-	secs := flag.Float64("secs", 1, "seconds per workload")
+	maxTasks := flag.Int("tasks", 64, "maximum number of concurrent tasks")
 	trace := flag.String("trace", "", "run the workload of packet_loss.go instead, and write its events to this file")
 	pin := flag.Bool("pin", false, "with --trace, connect etcd's clients only to the leader")
-	if len(os.Args) < 3 || clients[os.Args[1]] == nil || flag.CommandLine.Parse(os.Args[3:]) != nil || *keys < 1 || *tasks < 1 {
-		log.Fatal("usage: compare-worker CLIENT ADDRESS [--tasks N] [--keys N] [--secs S] [--trace FILE [--pin]]")
+	if len(os.Args) < 3 || clients[os.Args[1]] == nil || flag.CommandLine.Parse(os.Args[3:]) != nil || *maxTasks < 1 {
+		log.Fatal("usage: compare-worker CLIENT ADDRESS [--tasks N] [--trace FILE [--pin]]")
 	}
 	if *trace != "" {
 		holdThroughLoss(os.Args[1], os.Args[2], *trace, *pin)
 		return
 	}
-	c := clients[os.Args[1]](os.Args[2], *tasks)
+	c := clients[os.Args[1]](os.Args[2], *maxTasks)
 	// The first lock may have to connect.
 	c.hold("compare-warm-up", func() {})
-	measure(c, *tasks, *tasks, *secs*warmUp)
-	measure(c, *tasks, *keys, *secs*warmUp)
-	alone := measure(c, *tasks, *tasks, *secs)
-	contended := measure(c, *tasks, *keys, *secs)
-	check(json.NewEncoder(os.Stdout).Encode(map[string]any{"versions": c.versions, "alone": alone, "contended": contended}))
+	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
+		var tasks, keys int
+		var secs float64
+		_, err := fmt.Sscan(lines.Text(), &tasks, &keys, &secs)
+		check(err)
+		check(json.NewEncoder(os.Stdout).Encode(measure(c, tasks, keys, secs)))
+	}
 }
 
 func check(err error) {

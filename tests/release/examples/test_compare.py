@@ -1,5 +1,6 @@
 """The comparison benchmark runs with the installed systems and detects a broken lock."""
 
+import asyncio
 import json
 import os
 import subprocess
@@ -18,7 +19,9 @@ import features  # noqa: E402
 import packet_loss  # noqa: E402
 import report  # noqa: E402
 import results  # noqa: E402
+import wire  # noqa: E402
 import worker  # noqa: E402
+import worker_asyncio  # noqa: E402
 
 
 def compare(*options: str | Path) -> Any:
@@ -42,6 +45,16 @@ def test_every_system_grants_locks(tmp_path: Path) -> None:
     assert plot.read_text().count('class="range"') == 2 * len(rows)
 
 
+def test_every_sdk_is_compared_with_redis_and_a_bare_client(tmp_path: Path) -> None:
+    plot = tmp_path / "callers.svg"
+    rows = compare("--callers", "--rounds=2", "--plot", plot)["rows"]
+    for language in "Python", "asyncio", "Node", "Go":
+        measured = [row for row in rows if row["language"] == language]
+        assert {row["client"] for row in measured} > {"ticketing", "bare"}
+        assert all(row.keys() >= {"per_sec_1", "per_sec_16", "per_sec_64"} and row["violations"] == 0 for row in measured)
+    assert "lower is better" not in plot.read_text()
+
+
 def test_every_feature_is_timed() -> None:
     rows = compare("--features", "--only=in memory, 2 ms", "--only=Hold of 4, on disk, loopback")
     assert rows.keys() >= {str(run) for run in features.RUNS if "in memory, 2 ms" in str(run)}
@@ -52,7 +65,18 @@ def test_every_feature_is_timed() -> None:
 
 def test_two_holders_of_one_lock_are_counted() -> None:
     measured = worker.measure(lambda key: nullcontext(), tasks=8, keys=1, secs=0.2)
-    assert results.read({"alone": measured, "contended": measured, "versions": ""}).violations
+    measured["versions"] = ""
+    assert results.read(measured, measured).violations
+
+
+def test_two_asyncio_holders_of_one_lock_are_counted() -> None:
+    assert asyncio.run(worker_asyncio.measure(lambda key: nullcontext(), tasks=2, keys=1, secs=0.01))["violations"]
+
+
+def test_the_bare_client_decodes_split_responses_with_line_feeds_in_their_headers() -> None:
+    token, decoder = b"\n" * 8, wire.Decoder()
+    stream = b"A" + token + token + b"a\n" + b"\n" + b"R" + token + b"b\n"
+    assert [each for byte in stream for each in decoder.feed(bytes([byte]))] == [(b"a\n", token), (b"b\n", token)]
 
 
 def test_overtaken_counts_fifo_violations() -> None:

@@ -4,6 +4,7 @@ import io.github.ticketinglock.AcquireOptions;
 import io.github.ticketinglock.TicketBroker;
 import java.io.IOException;
 import java.io.InputStream;
+import java.security.NoSuchAlgorithmException;
 import java.time.Duration;
 import java.util.Map;
 import java.util.Properties;
@@ -26,14 +27,15 @@ record Client(String versions, Primitive primitive, Hold hold, Runnable close) {
 
     interface Hold {
         /** Runs the work while it holds the key with a {@linkplain Primitive#limit limit}. */
-        void run(String key, int limit, Runnable work) throws InterruptedException;
+        void run(String key, int limit, Runnable work) throws InterruptedException, IOException;
     }
 
-    static Client open(String name, String address) throws IOException {
+    static Client open(String name, String address) throws IOException, NoSuchAlgorithmException {
         return switch (name) {
             case "ticketing" -> ticketing(address, Primitive.EXCLUSIVE);
             case "ticketing_semaphore" -> ticketing(address, Primitive.SEMAPHORE);
             case "ticketing_read_write" -> ticketing(address, Primitive.READ_WRITE);
+            case "bare" -> bare(new Wire(address));
             case "redisson" -> redisson(address, Primitive.EXCLUSIVE, Client::plainLock);
             case "redisson_fair" -> redisson(address, Primitive.EXCLUSIVE, Client::fairLock);
             case "redisson_semaphore" -> redisson(address, Primitive.SEMAPHORE, Client::permits);
@@ -49,11 +51,18 @@ record Client(String versions, Primitive primitive, Hold hold, Runnable close) {
         Hold hold = (key, limit, work) -> broker.hold(
                 key,
                 ticket -> {
+                    if (ticket.shouldStop()) {
+                        throw new IllegalStateException("lock lost");
+                    }
                     work.run();
                     return null;
                 },
                 limit == Primitive.UNLIMITED ? shared : options.withLimit(limit));
         return new Client(version("io.github.ticketing-lock", "ticketing"), primitive, hold, broker::close);
+    }
+
+    private static Client bare(Wire wire) {
+        return new Client("protocol 1", Primitive.EXCLUSIVE, (key, _, work) -> wire.hold(key, work), () -> {});
     }
 
     private static Client redisson(String address, Primitive primitive, Function<RedissonClient, Hold> lock)

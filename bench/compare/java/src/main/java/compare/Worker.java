@@ -1,11 +1,10 @@
 package compare;
 
 import java.io.IOException;
+import java.security.NoSuchAlgorithmException;
 import java.util.ArrayList;
 import java.util.Collections;
-import java.util.HashMap;
 import java.util.List;
-import java.util.Map;
 import java.util.concurrent.Callable;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.ExecutorService;
@@ -16,16 +15,11 @@ import java.util.concurrent.atomic.AtomicLong;
 import java.util.stream.IntStream;
 
 /**
- * Threads acquire and release locks through one client: first one key each, then contended keys.
+ * Threads acquire and release locks through one client. {@code worker.py} describes the interface.
  *
- * <pre>java -jar worker.jar ticketing 127.0.0.1:5225 --tasks=64 --keys=4 --secs=1</pre>
- *
- * <p>Prints one line of JSON, which {@code results.py} reads.
+ * <pre>echo 64 4 1 | java -jar worker.jar ticketing 127.0.0.1:5225</pre>
  */
 final class Worker {
-    /** Unmeasured rounds of both workloads, during which the JIT compiler optimizes the client. */
-    private static final int WARM_UP_ROUNDS = 3;
-
     private Worker() {}
 
     /** One lock and its observations. */
@@ -42,7 +36,7 @@ final class Worker {
             name = "compare-" + System.nanoTime() + "-" + number;
         }
 
-        void visit(Client client) throws InterruptedException {
+        void visit(Client client) throws InterruptedException, IOException {
             long arrival = arrivals.getAndIncrement();
             int limit = client.primitive().limit(arrival);
             long start = System.nanoTime();
@@ -59,25 +53,16 @@ final class Worker {
         }
     }
 
-    public static void main(String[] args) throws IOException, InterruptedException, ExecutionException {
-        Map<String, String> options = new HashMap<>();
-        for (String option : List.of(args).subList(2, args.length)) {
-            String[] pair = option.split("=", 2);
-            options.put(pair[0], pair[1]);
-        }
-        int tasks = Integer.parseInt(options.get("--tasks"));
-        int keys = Integer.parseInt(options.get("--keys"));
-        double secs = Double.parseDouble(options.get("--secs"));
-
+    public static void main(String[] args)
+            throws IOException, InterruptedException, ExecutionException, NoSuchAlgorithmException {
         Client client = Client.open(args[0], args[1]);
         try {
-            for (int round = 0; round < WARM_UP_ROUNDS; round++) {
-                measure(client, tasks, tasks, secs);
-                measure(client, tasks, keys, secs);
+            for (String line; (line = IO.readln()) != null; ) {
+                String[] sizes = line.split(" ");
+                int tasks = Integer.parseInt(sizes[0]);
+                int keys = Integer.parseInt(sizes[1]);
+                IO.println(measure(client, tasks, keys, Double.parseDouble(sizes[2])));
             }
-            System.out.printf(
-                    "{\"versions\": \"%s\", \"alone\": %s, \"contended\": %s}%n",
-                    client.versions(), measure(client, tasks, tasks, secs), measure(client, tasks, keys, secs));
         } finally {
             client.close().run();
         }
@@ -101,15 +86,16 @@ final class Worker {
             threads.shutdown();
         }
         // The text form of a list of numbers is JSON.
-        return "{\"cycles_per_sec\": %s, \"served\": %s, \"violations\": %s}"
+        return "{\"versions\": \"%s\", \"cycles_per_sec\": %s, \"served\": %s, \"violations\": %s}"
                 .formatted(
+                        client.versions(),
                         cycles / secs,
                         visited.stream().map(key -> key.served).toList(),
                         visited.stream().mapToLong(key -> key.violations.get()).sum());
     }
 
     /** Returns the number of cycles that complete before {@code end}. There is at least one attempt. */
-    private static long cycle(Client client, Key key, long end) throws InterruptedException {
+    private static long cycle(Client client, Key key, long end) throws InterruptedException, IOException {
         for (long cycles = 0; ; cycles++) {
             key.visit(client);
             if (System.nanoTime() - end >= 0) {
