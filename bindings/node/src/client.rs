@@ -227,9 +227,11 @@ impl Core {
     pub fn free(&mut self) {
         self.client.take().inspect(Client::join);
         self.slots.close();
-        self.queue.close();
         self.waker.close();
         self.event_loop = None;
+        // The queue's descriptor closes with its last reference.
+        std::mem::take(&mut self.queue).close();
+        self.subscription.as_ref().inspect(|it| it.set_waker(self.queue.waker()));
     }
 
     /// Reports the signals of a ticket to [`drain`](Core::drain), and auto-renews it if `up_to` is given.

@@ -3,7 +3,7 @@
 //! Two handles do that: a poll handle drains the queue when a lent session has input, and a prepare handle writes the
 //! requests of an iteration just before the loop waits. Neither keeps the process alive, and fake timers affect neither.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::ffi::{c_int, c_void};
 use std::ptr;
 use std::rc::{Rc, Weak};
@@ -59,9 +59,8 @@ pub(crate) struct EventLoop(Weak<State>);
 struct State {
     uv: &'static Libuv,
     env: Env,
-    /// Taken by the close.
-    open: Cell<Option<[Handle; 2]>>,
-    queue: Queue,
+    /// Taken by the close, so that the queue's descriptor does not wait for that later iteration.
+    open: RefCell<Option<(Queue, [Handle; 2])>>,
     deliver: FunctionRef<(), ()>,
     is_batching: Cell<bool>,
     /// The memory of the handles, with the alignment of `malloc`.
@@ -82,16 +81,15 @@ impl EventLoop {
         let state = Rc::new(State {
             uv,
             env,
-            open: Cell::new(None),
-            queue: queue.clone(),
+            open: RefCell::new(None),
             deliver: deliver.create_ref().ok()?,
             is_batching: Cell::new(false),
             memory: [UV_POLL, UV_PREPARE].map(allocate),
             cleanup: CleanupHook(Cell::new(ptr::null_mut())),
         });
         let [poll, prepare] = state.memory.each_ref().map(|memory| memory.as_ptr().cast_mut().cast());
-        // SAFETY: this is the loop's thread. `State` removes the hook when it is dropped, and outlives the handles and
-        // the descriptor. Only the initialization of the poll handle can fail, and that handle then needs no close.
+        // SAFETY: this is the loop's thread. `State` removes the hook when it is dropped, and outlives the handles.
+        // Only the initialization of the poll handle can fail, and that handle then needs no close.
         unsafe {
             let (data, hook) = (Rc::as_ptr(&state).cast_mut().cast(), state.cleanup.0.as_ptr());
             check_status!(sys::napi_add_async_cleanup_hook(env.raw(), Some(on_exit), data, hook)).ok()?;
@@ -107,15 +105,18 @@ impl EventLoop {
             (uv.uv_poll_start)(poll, UV_READABLE, on_readable);
             (uv.uv_prepare_start)(prepare, before_wait);
         }
-        state.open.set(Some([poll, prepare]));
+        state.open.replace(Some((queue.clone(), [poll, prepare])));
         Some(Self(Rc::downgrade(&state)))
     }
 
     /// During a loan, defers the writes until the end of this iteration.
     pub(crate) fn start_batch(&self) {
-        if let Some(state) = self.0.upgrade().filter(|it| !it.is_batching.get() && it.queue.has_loan()) {
+        if let Some(state) = self.0.upgrade().filter(|it| !it.is_batching.get())
+            && let Some((queue, _)) = &*state.open.borrow()
+            && queue.has_loan()
+        {
             state.is_batching.set(true);
-            state.queue.start_batch();
+            queue.start_batch();
         }
     }
 }
@@ -130,13 +131,15 @@ impl State {
     /// # Safety
     /// `handle` is one of those that [`EventLoop::attach`] has opened, and its close has not completed.
     unsafe fn of(handle: Handle) -> *const Self {
-        LIBUV
-            .as_ref()
-            .map_or(ptr::null(), |uv| unsafe { (uv.uv_handle_get_data)(handle) }.cast_const().cast())
+        // SAFETY: the handle is initialized.
+        let data = LIBUV.as_ref().map(|uv| unsafe { (uv.uv_handle_get_data)(handle) });
+        data.map_or(ptr::null(), |data| data.cast_const().cast())
     }
 
     fn close(&self) {
-        for handle in self.open.take().into_iter().flatten() {
+        // The descriptor must stay open until libuv has stopped watching it.
+        let Some((_queue, handles)) = self.open.take() else { return };
+        for handle in handles {
             // SAFETY: the handle is open, and `State` never leaves the loop's thread.
             unsafe { (self.uv.uv_close)(handle, on_closed) };
         }
@@ -182,21 +185,28 @@ impl Drop for CleanupHook {
 }
 
 unsafe extern "C" fn on_readable(handle: Handle, _status: c_int, _events: c_int) {
+    // SAFETY: the handle owns the state, and cannot finish closing during its callback.
+    let state = unsafe { &*State::of(handle) };
     // Any failure that it has not reported means that the environment is exiting.
-    let _ = unsafe { &*State::of(handle) }.deliver();
+    let _ = state.deliver();
 }
 
 unsafe extern "C" fn before_wait(handle: Handle) {
+    // SAFETY: as in `on_readable`.
     let state = unsafe { &*State::of(handle) };
-    if state.is_batching.take() {
-        let _ = catch_panic(|| state.queue.end_batch());
+    if state.is_batching.take()
+        && let Some((queue, _)) = &*state.open.borrow()
+    {
+        let _ = catch_panic(|| queue.end_batch());
     }
 }
 
 unsafe extern "C" fn on_closed(handle: Handle) {
+    // SAFETY: this is the reference of the handle, and its last callback.
     drop(unsafe { Rc::from_raw(State::of(handle)) });
 }
 
 unsafe extern "C" fn on_exit(_: sys::napi_async_cleanup_hook_handle, state: *mut c_void) {
+    // SAFETY: dropping the state removes this hook.
     unsafe { &*state.cast::<State>() }.close();
 }
