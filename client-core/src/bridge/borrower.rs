@@ -20,6 +20,8 @@ const MIN_STREAK: u32 = 64;
 /// The longest pause between two submissions of a streak. A loan would lapse during a longer one.
 const MAX_PAUSE: u64 = 3 * SECOND / 1000;
 
+type WeakCore = Weak<Padded<ForkGuard<Embedded>>>;
+
 /// The borrowing side of one queue.
 pub(super) struct Borrower {
     pub(super) poller: Arc<Poller>,
@@ -34,7 +36,7 @@ struct State {
     streak: u32,
     submitted_at: u64,
     /// A loan does not keep its client open.
-    loans: Vec<(Weak<Padded<ForkGuard<Embedded>>>, Arc<LoopLoan>)>,
+    loans: Vec<(WeakCore, Arc<LoopLoan>)>,
 }
 
 impl Borrower {

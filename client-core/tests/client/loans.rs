@@ -217,7 +217,7 @@ fn with_and_without_tls(test: impl Fn(&ticketing_test_support::ServerBuilder, &d
     for has_tls in [false, true] {
         let open = |addresses: &str| {
             let (mut config, mut tls) = (Config::default(), TlsConfig::default());
-            tls.ca_file = Some(authority.root_file().into());
+            tls.ca_file = Some(authority.root_file());
             (config.addresses, config.tls) = (vec![addresses.into()], has_tls.then_some(tls));
             Client::open(config).unwrap()
         };

@@ -140,8 +140,11 @@ class LockBase[H: TicketBase]:
             # Like `_exit`, whose coroutine would slow down every block.
             await run(end)
 
-    # A method that awaited `_exit` would cost every block another coroutine.
-    __aexit__ = guarded_exit("self._ticket")(_exit)
+    @guarded_exit("self._ticket")
+    @inspect.markcoroutinefunction
+    def __aexit__(self, scope: Scope, error: BaseException | None) -> Coroutine[Any, Any, None]:
+        # An `await` here would cost every block another coroutine.
+        return self._exit(scope, error)
 
     def _acquire_sync(self) -> H:
         handle = (run_sync if self._stop is None else self._stop._run_sync)(self._request)

@@ -21,7 +21,7 @@ import java.util.concurrent.atomic.AtomicLong;
  * Threads have no loop, so one caller at a time writes all queued requests and reads their responses.
  */
 final class Wire {
-    /** Not a valid token. It tells a waiting caller to send the next batch. */
+    /** Not a valid token. A caller that receives it sends the next batch. */
     private static final long SEND = 0;
 
     private record Request(String prefix, long id, CompletableFuture<Long> token) {}
