@@ -852,6 +852,7 @@ components:
         client: { $ref: "#/components/schemas/ClientAddress" }
         client_name: { $ref: "#/components/schemas/ClientName" }
         credential: { $ref: "#/components/schemas/CredentialName" }
+        connection_closed_seconds: { $ref: "#/components/schemas/ConnectionClosed" }
         held_seconds: { type: integer, minimum: 0 }
         lease_left_seconds:
           description: "`null` until a quorum has committed the grant"
@@ -866,6 +867,13 @@ components:
         value:
           description: The value that an elected leader has declared. It is arbitrary text from a client
           type: [string, "null"]
+
+    ConnectionClosed:
+      description: >-
+        The seconds since the last connection of the holder's client to the leader closed. It is `null` while one is open,
+        for a finished holder, and if the leader does not know, as for a holder that has not renewed since a failover
+      type: [integer, "null"]
+      minimum: 0
 
     Finished:
       description: >-
@@ -893,6 +901,7 @@ components:
         client: { $ref: "#/components/schemas/ClientAddress" }
         client_name: { $ref: "#/components/schemas/ClientName" }
         credential: { $ref: "#/components/schemas/CredentialName" }
+        connection_closed_seconds: { $ref: "#/components/schemas/ConnectionClosed" }
         held_seconds: { type: integer, minimum: 0 }
         lease_left_seconds:
           description: "`null` until a quorum has committed the grant"

@@ -35,11 +35,13 @@ impl Extensions {
     pub const ADOPTIONS: Self = Self(0b1_0000_1101);
     /// Extension 10 (chained acquires) and extensions 1 and 4, which it requires.
     pub const CHAINS: Self = Self(0b10_0000_1001);
+    /// Extension 11 (holder reports) and extension 1, which it requires.
+    pub const HOLDERS: Self = Self(0b100_0000_0001);
     /// Every extension that the types in [`frame`](crate::frame) support. The set grows in later releases.
-    pub const CURRENT: Self = Self(0b11_1111_1111);
+    pub const CURRENT: Self = Self(0b111_1111_1111);
 
     /// Each extension's handshake field, and the extension with its prerequisites. Extension N is bit N - 1.
-    const EACH: [(&'static str, Self); 10] = [
+    const EACH: [(&'static str, Self); 11] = [
         (";ext=1", Self::FIRST),
         (";ext=2", Self::PLACES),
         (";ext=3", Self::RENEWALS),
@@ -50,6 +52,7 @@ impl Extensions {
         (";ext=8", Self::DEFERRALS),
         (";ext=9", Self::ADOPTIONS),
         (";ext=10", Self::CHAINS),
+        (";ext=11", Self::HOLDERS),
     ];
 
     /// Returns the union of the two sets.

@@ -28,10 +28,13 @@ const WANTS_INTRODUCTIONS: &str = ";names=1;own=1";
 /// The greeting field with which a cluster node requests acknowledgements of leader notices.
 const WANTS_ACKS: &str = ";ack=1";
 
+/// The greeting field that offers holder reports. They only improve a message, so it yields to every other field.
+const OFFERS_HOLDERS: &str = ";ext=11";
+
 /// The greeting fields that make room for the server's address, in this order. Leader discovery needs the address
-/// more than chained acquires, the member list or client names. No call fails without them, unlike with the other
-/// extensions.
-const DISPENSABLE_FIELDS: [&str; 3] = [";ext=10", ";ext=7", ";names=1"];
+/// more than holder reports, chained acquires, the member list or client names. No call fails without them, unlike
+/// with the other extensions.
+const DISPENSABLE_FIELDS: [&str; 4] = [OFFERS_HOLDERS, ";ext=10", ";ext=7", ";names=1"];
 
 /// A client acknowledges an `L` frame by cancelling owner 0 on this key, which changes nothing.
 pub const ACK_KEY: &str = "L";
@@ -244,7 +247,7 @@ pub fn wants_acks(greeting: &[u8]) -> bool {
 }
 
 /// Adds the server's maximum hold time, in seconds, to an encoded greeting. The field is informational, so
-/// it is omitted if the line has no room for it.
+/// it is omitted if the line has no room for it, even without extension 11.
 ///
 /// ```
 /// use ticketing_protocol::handshake::{announce_max_hold, max_hold};
@@ -259,12 +262,11 @@ pub fn wants_acks(greeting: &[u8]) -> bool {
 /// assert_eq!(max_hold(&full), None);
 /// ```
 pub fn announce_max_hold(greeting: &mut Vec<u8>, secs: u32) {
-    let field = format!(";hold={secs}");
+    let line = String::from_utf8_lossy(greeting).replacen(' ', &format!(";hold={secs} "), 1);
     // The limit excludes the LF.
-    if greeting.len() + field.len() <= MAX_GREETING_BYTES + 1
-        && let Some(end) = greeting.iter().position(|&byte| byte == b' ')
-    {
-        greeting.splice(end..end, field.bytes());
+    let fits = |line: &String| line.len() <= MAX_GREETING_BYTES + 1;
+    if let Some(line) = [line.clone(), line.replace(OFFERS_HOLDERS, "")].into_iter().find(fits) {
+        *greeting = line.into_bytes();
     }
 }
 
@@ -510,7 +512,7 @@ mod tests {
     }
 
     #[test]
-    fn long_address_displaces_only_chains_the_member_list_and_client_names() {
+    fn long_address_displaces_only_the_dispensable_fields() {
         let offer = |length| {
             let (address, nonce, mut line) = ("h".repeat(length), nonce([0; 16]), Vec::new());
             let (domain, node) = (Some(Domain::default()), Some(u64::MAX));
@@ -525,7 +527,8 @@ mod tests {
             b"ext=1;ext=2;ext=3;ext=4;ext=5;ext=6;ext=8;ext=9".split(|&byte| byte == b';'),
         );
         for (lengths, expected) in [
-            (1..=69, (Extensions::CURRENT, true, true)),
+            (1..=62, (Extensions::CURRENT, true, true)),
+            (63..=69, (without_7.union(Extensions::MEMBERS).union(Extensions::CHAINS), true, true)),
             (70..=76, (without_7.union(Extensions::MEMBERS), true, true)),
             (77..=82, (without_7, true, true)),
             (83..=90, (without_7, false, true)),
@@ -536,11 +539,34 @@ mod tests {
     }
 
     #[test]
+    fn extension_11_displaces_no_other_field() {
+        let greet = |extensions, length| {
+            let (address, nonce, mut line) = ("h".repeat(length), nonce([0; 16]), Vec::new());
+            let (domain, node) = (Some(Domain::default()), Some(u64::MAX));
+            let greeting = Greeting { domain, node, own_address: Some(&address), nonce: &nonce };
+            greeting.encode(extensions, None, true, &mut line);
+            announce_max_hold(&mut line, 86_400);
+            assert!(line.len() <= MAX_GREETING_BYTES + 1);
+            String::from_utf8(line).unwrap()
+        };
+        let up_to_10 = Extensions::announced(
+            b"ext=1;ext=2;ext=3;ext=4;ext=5;ext=6;ext=7;ext=8;ext=9;ext=10".split(|&byte| byte == b';'),
+        );
+        assert!(greet(Extensions::CURRENT, 50).contains(OFFERS_HOLDERS));
+        for length in 1..=255 {
+            assert_eq!(
+                greet(Extensions::CURRENT, length).replace(OFFERS_HOLDERS, ""),
+                greet(up_to_10, length)
+            );
+        }
+    }
+
+    #[test]
     fn extensions_8_to_10_require_extensions_1_and_4() {
         for (fields, expected) in [
             (";ext=4;ext=8", Extensions::NONE),
             (";ext=1;ext=8", Extensions::FIRST),
-            (";ext=1;ext=4;ext=8;ext=9;ext=11", Extensions::DEFERRALS),
+            (";ext=1;ext=4;ext=8;ext=9;ext=12", Extensions::DEFERRALS),
             (";ext=1;ext=10", Extensions::FIRST),
             (";ext=4;ext=10", Extensions::NONE),
             (";ext=1;ext=4;ext=10", Extensions::CHAINS),
@@ -610,7 +636,7 @@ mod tests {
         let response = Response::parse(line.strip_suffix(b"\n").unwrap()).unwrap();
         assert_eq!(response.extensions, Extensions::CURRENT);
         assert_eq!(response.introduction.name, Some(&name[..48]));
-        assert_eq!(Response::parse(&line), Err(BadHandshake::TooLong { max: 171 }));
+        assert_eq!(Response::parse(&line), Err(BadHandshake::TooLong { max: 178 }));
     }
 
     #[test]

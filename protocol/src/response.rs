@@ -6,6 +6,7 @@ use crate::extensions::Extensions;
 use crate::fields::{
     end, end_with_value, key, key_and_value, one_number, two_numbers, u16_at, u32_at, u64_at,
 };
+use crate::holder::{self, HolderReport};
 use crate::key::Key;
 use crate::value::Value;
 
@@ -211,6 +212,8 @@ pub enum Response<'a> {
         /// The lock's name.
         key: Key<'a>,
     },
+    /// `Q` (extension 11): the holder of an acquire's key. The `T` or `B` of that acquire is the next frame.
+    Holder(HolderReport<'a>),
 }
 
 /// The cause in an `F` frame. A client treats an unknown code like `B`.
@@ -316,6 +319,7 @@ impl Response<'_> {
                 out.extend_from_slice(&owner.to_be_bytes());
                 end(out, key.as_str());
             }
+            Self::Holder(report) => report.encode(out),
             Self::Revoked { token } => {
                 out.push(b'Z');
                 out.extend_from_slice(&token.to_be_bytes());
@@ -349,6 +353,7 @@ impl Direction for Response<'_> {
             b'Y' if extensions.has(Extensions::MEMBERS) => Some(10),
             b'H' if extensions.has(Extensions::DEFERRALS) => Some(16),
             b'I' if extensions.has(Extensions::ADOPTIONS) => Some(17),
+            b'Q' if extensions.has(Extensions::HOLDERS) => Some(holder::HEADER_BYTES),
             _ => None,
         }
     }
@@ -426,6 +431,7 @@ impl Direction for Response<'_> {
                 owner: u64_at(header, 9),
                 key: key(text)?,
             },
+            b'Q' => Response::Holder(HolderReport::read(header, text)?),
             b'Z' if text.is_empty() => Response::Revoked { token: u64_at(header, 0) },
             b'Y' if !text.is_empty() => Response::Member {
                 index: u64_at(header, 0),

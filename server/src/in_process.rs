@@ -142,6 +142,7 @@ pub(crate) fn assemble<I>(
         // Expired leases are not logged.
         expired: mpsc::channel(1).0,
         recorder: Recorder::default(),
+        addresses: Arc::clone(&shared.addresses),
         interceptor,
     };
     Ok((shared, driver))

@@ -66,6 +66,7 @@ impl Core {
             handover: shared.handover(),
             expired: mpsc::channel(1).0,
             recorder: Recorder::default(),
+            addresses: Arc::clone(&shared.addresses),
             interceptor,
         };
         Ok((Self(Arc::new(shared)), driver.run()))

@@ -263,6 +263,7 @@ impl Instance {
             handover: shared.handover(),
             expired,
             recorder: Recorder::new(shared.history.clone()),
+            addresses: Arc::clone(&shared.addresses),
             interceptor,
         };
         tokio::spawn(expired_leases::log(expired_receiver, Arc::clone(&shared), published.clone()));

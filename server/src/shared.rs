@@ -41,7 +41,7 @@ pub(crate) struct Shared {
     pub(crate) advertise: Option<String>,
     pub(crate) driver: mpsc::Sender<Message>,
     pub(crate) last_conn: AtomicU64,
-    pub(crate) addresses: ClientAddresses,
+    pub(crate) addresses: Arc<ClientAddresses>,
     pub(crate) overflow: Arc<Overflow>,
     pub(crate) history: History,
     pub(crate) rejection_log: RejectionLog,
@@ -72,7 +72,7 @@ const fn offered(config: &ValidSettings) -> Extensions {
     };
     let members = if config.cluster.is_some() { Extensions::MEMBERS } else { Extensions::NONE };
     let always = Extensions::SHARES.union(Extensions::REVOCATIONS).union(Extensions::DEFERRALS);
-    always.union(Extensions::CHAINS).union(places).union(elections).union(members)
+    always.union(Extensions::CHAINS).union(Extensions::HOLDERS).union(places).union(elections).union(members)
 }
 
 impl Shared {
@@ -101,7 +101,7 @@ impl Shared {
             advertise: config.advertise.clone(),
             driver,
             last_conn: AtomicU64::new(0),
-            addresses: ClientAddresses::default(),
+            addresses: Arc::new(ClientAddresses::new(clock)),
             overflow: Arc::default(),
             history: History::new(config),
             rejection_log: RejectionLog::default(),

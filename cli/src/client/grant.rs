@@ -160,7 +160,7 @@ pub(crate) async fn retry_while_busy<T>(
             }
             // A single attempt is deliberate: with a longer wait, a cron job would run on every host in turn.
             Err(error) if error.is_timeout() && wait.total.is_zero() => {
-                return Err(timed_out(&error, "it is held, and --wait 0 does not queue"));
+                return Err(timed_out(&error, "--wait 0 does not queue for a held lock"));
             }
             Err(error) if error.is_timeout() => return Err(timed_out(&error, Exit::Timeout.advice())),
             result => return Ok(result?),
@@ -170,11 +170,11 @@ pub(crate) async fn retry_while_busy<T>(
     }
 }
 
-/// A timeout, with the command that names the holder unless the server has stopped responding.
+/// A timeout, with the command that shows the lock unless the server has stopped responding.
 fn timed_out(error: &TicketError, advice: &str) -> Failure {
     let show = error.key().filter(|_| error.is_timeout()).map(|key| {
         let separator = if key.starts_with('-') { "-- " } else { "" };
-        format!("{advice}; to see the holder, run: ticketing show --admin ADDR {separator}{}", quoted(key))
+        format!("{advice}; for details, run: ticketing show --admin ADDR {separator}{}", quoted(key))
     });
     Failure::with_advice(error, show.as_deref().unwrap_or(advice)).with_exit(Exit::Timeout)
 }

@@ -227,7 +227,7 @@ async fn permit_is_released_with_the_final_response() {
     let error = Arc::new(At { address: "here:1".into(), what: ConnectionError::RuntimeShutdown });
     let unanswered = |why| Outcome::Unanswered { sent_at: 0, why };
     let ends = [
-        (Outcome::TimedOut, 0),
+        (Outcome::TimedOut(None), 0),
         (Outcome::Busy, 0),
         (Outcome::Released, 0),
         (Outcome::NotHeld, 0),

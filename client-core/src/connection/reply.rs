@@ -10,6 +10,7 @@ use crate::session::{Kind, Outcome, Reply, Request, UnansweredReason};
 use crate::state::acquisition::Lock;
 use crate::state::quota::{Permit, QuotaClass};
 use crate::types::connection_error::ConnectionError;
+use crate::types::holder::Holder;
 use crate::types::key_status::KeyStatus;
 use crate::types::share::Share;
 
@@ -21,7 +22,7 @@ pub(crate) enum Response {
         grant: GrantGuard,
         ends_at: u64,
     },
-    TimedOut,
+    TimedOut(Option<Box<Holder>>),
     Busy,
     Place {
         place: u32,
@@ -235,7 +236,7 @@ impl Reply for Caller {
     fn notify(&mut self, request: &Request, outcome: Outcome) {
         match outcome {
             Outcome::Granted { token, ends_at, share } => self.granted(request, token, ends_at, share),
-            Outcome::TimedOut => self.end(Response::TimedOut),
+            Outcome::TimedOut(holder) => self.end(Response::TimedOut(holder)),
             Outcome::Busy => self.end(Response::Busy),
             Outcome::Place { place, waiters } => self.end(Response::Place { place, waiters }),
             Outcome::Renewed { ends_at } => self.end(Response::Renewed { ends_at }),

@@ -109,7 +109,9 @@ impl Placement {
                     UnansweredReason::Overdue | UnansweredReason::Moved => None,
                 },
                 // Not sent, or not a valid response to this query.
-                Ok(Response::Unsent(_) | Response::Granted { .. } | Response::TimedOut | Response::Busy)
+                Ok(
+                    Response::Unsent(_) | Response::Granted { .. } | Response::TimedOut(_) | Response::Busy,
+                )
                 | Ok(
                     Response::Renewed { .. } | Response::NotRenewed | Response::Released | Response::NotHeld,
                 )

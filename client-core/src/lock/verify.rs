@@ -148,7 +148,9 @@ impl IndeterminateAcquire {
                 }
                 // This session gave no verdict, or a response that is not valid for a verify.
                 Ok(Response::Unanswered(_) | Response::Unsent(_))
-                | Ok(Response::TimedOut | Response::Place { .. } | Response::Released | Response::NotHeld)
+                | Ok(
+                    Response::TimedOut(_) | Response::Place { .. } | Response::Released | Response::NotHeld,
+                )
                 | Ok(Response::Renewed { .. } | Response::NotRenewed)
                 | Ok(Response::Elsewhere | Response::Unknown | Response::Stalled(_))
                 | Ok(

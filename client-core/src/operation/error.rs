@@ -16,6 +16,7 @@ use crate::operation::input::{AcquireParams, Invalid, secs};
 use crate::state::quota::{Permit, QuotaClass};
 use crate::types::connection_error::{At, ConnectionError, chain, domain_text};
 use crate::types::error_kind::{ErrorKind, with_error_kinds};
+use crate::types::holder::TimeoutDetails;
 use crate::types::loss_reason::{LossCause, LossReason};
 use crate::types::message::{MAX_NAMED_LOCKS, Message};
 
@@ -75,13 +76,13 @@ impl IndeterminateAcquire {
 /// The detailed cause of a [`TicketError`].
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Cause {
-    #[error("timed out waiting for the lock")]
-    Timeout,
+    #[error("{0}")]
+    Timeout(TimeoutDetails),
     #[error(
-        "timed out waiting for the lock, which another call of this client holds; if that call encloses this \
-         one, pass its ticket instead, because locks are not reentrant"
+        "{0}; another call of this client holds the lock: if that call encloses this one, pass its ticket instead, \
+         because locks are not reentrant"
     )]
-    TimeoutWhileHeld,
+    TimeoutWhileHeld(TimeoutDetails),
     #[error("the deadline passed before a grant arrived; the acquire was cancelled")]
     Deadline,
     #[error(
@@ -250,6 +251,11 @@ fn at_capacity(limit: usize) -> Message {
 }
 
 impl Cause {
+    /// A timeout without a report from a server.
+    pub(crate) fn timeout() -> Self {
+        Self::Timeout(TimeoutDetails::default())
+    }
+
     /// The error of a query that has found no session, possibly after an earlier attempt `was_sent`.
     pub(crate) fn of_query(no_session: NoSession, was_sent: bool) -> Self {
         match no_session {
@@ -273,7 +279,7 @@ impl Cause {
 
     fn kind(&self) -> ErrorKind {
         match self {
-            Self::Timeout | Self::TimeoutWhileHeld | Self::Deadline => ErrorKind::Timeout,
+            Self::Timeout(_) | Self::TimeoutWhileHeld(_) | Self::Deadline => ErrorKind::Timeout,
             Self::Forbidden => ErrorKind::Auth,
             Self::Busy
             | Self::StandaloneBusy

@@ -26,6 +26,7 @@ use ticketing_timers::Timers;
 
 use crate::system::clock::{MILLISECOND, nanos};
 use crate::types::connection_error::{At, ConnectionError};
+use crate::types::holder::Holder;
 use keepalive::Keepalive;
 pub(crate) use keepalive::Urgency;
 use leadership::Redirects;
@@ -73,6 +74,7 @@ impl<R: Reply> Session<R> {
             redirects: Redirects::default(),
             members: MemberFrames::default(),
             revoked: Vec::new(),
+            holder: None,
         };
         Self { decoder: ResponseDecoder::with(extensions), frame_deadline: u64::MAX, state }
     }
@@ -253,7 +255,7 @@ impl<R: Reply> Session<R> {
         } else {
             *frame_deadline = u64::MAX;
         }
-        // Detect a keep-alive after a frame: no text field starts with LF, and only M, L and Z may be empty.
+        // Detect a keep-alive after a frame: no text field starts with LF, and only M, L, Q and Z may be empty.
         let last = !decoder.is_mid_frame() && bytes.ends_with(b"\n\n");
         state.keepalive.on_read(now, first || last);
         state.redirect_outstanding(now);
@@ -264,12 +266,16 @@ impl<R: Reply> Session<R> {
     /// Processes bytes that arrive after [`Session::end`], and reports each acquire that they reject, with its owner.
     /// Returns `false` if they are malformed.
     pub(crate) fn read_late(&mut self, bytes: &[u8], mut rejected: impl FnMut(u64, Outcome)) -> bool {
+        let holder = &mut self.state.holder;
         #[expect(
             clippy::wildcard_enum_match_arm,
             reason = "no other frame is acted on after the session's end"
         )]
         let report = |frame: Response<'_>| match frame {
-            Response::TimedOut { owner, .. } => rejected(owner, Outcome::TimedOut),
+            Response::Holder(report) => *holder = Some(Holder::new(report)),
+            Response::TimedOut { owner, .. } => {
+                rejected(owner, Outcome::TimedOut(holder.take_if(|holder| holder.is_for(owner))));
+            }
             Response::Busy { owner, .. } => rejected(owner, Outcome::Busy),
             Response::Rejected { op: b'A' | b'S', code, id, .. } => rejected(id, Outcome::Rejected(code)),
             _ => {}

@@ -6,6 +6,7 @@ use ticketing_protocol::{Key, RejectCode, Value, frame};
 
 use crate::system::clock::{MILLISECOND, SECOND};
 use crate::types::connection_error::{At, ConnectionError};
+use crate::types::holder::Holder;
 use crate::types::key_status::KeyStatus;
 use crate::types::share::Share;
 
@@ -309,8 +310,8 @@ pub(crate) enum Outcome {
         /// `None` for an exclusive grant.
         share: Option<Share>,
     },
-    /// The wait timed out.
-    TimedOut,
+    /// The wait timed out. The server may have reported the holder.
+    TimedOut(Option<Box<Holder>>),
     /// Not acquired, and never will be.
     Busy,
     /// The queue position of the acquire.

@@ -10,6 +10,7 @@ use super::request::CorrelationKey::{Owner, Token};
 use super::request::{CorrelationKey, Kind, Outcome, Reply, Request, UnansweredReason};
 use super::state::{PROBE_KEY, SessionState};
 use crate::types::connection_error::ConnectionError;
+use crate::types::holder::Holder;
 use crate::types::key_status::{KeyStatus, Leader};
 use crate::types::share::Share;
 
@@ -26,19 +27,21 @@ impl<R: Reply> SessionState<R> {
     /// A fatal error; the session must be closed.
     pub(super) fn handle_frame(&mut self, frame: Response<'_>) -> Result<(), ConnectionError> {
         let after_rejection = std::mem::take(&mut self.after_rejection);
+        let holder = self.holder.take();
+        let timed_out = |owner| Outcome::TimedOut(holder.filter(|holder| holder.is_for(owner)));
         match frame {
             Response::Granted { token, owner, key } => self.granted(token, owner, 0, None, key),
             Response::GrantedUntil { token, owner, ends_ms, key } => {
                 self.granted(token, owner, ends_ms, None, key)
             }
             Response::TimedOut { owner, key } => {
-                self.complete(Owner(owner), key, "T", Kind::can_queue, |_, _| Outcome::TimedOut)
+                self.complete(Owner(owner), key, "T", Kind::can_queue, |_, _| timed_out(owner))
             }
             Response::Busy { owner, key } => {
                 self.after_rejection = true;
                 self.complete(Owner(owner), key, "B", any, |_, sent| {
                     // The client cancelled this waiter at its deadline, so report a timeout.
-                    if sent.cutoff == Cutoff::Done { Outcome::TimedOut } else { Outcome::Busy }
+                    if sent.cutoff == Cutoff::Done { timed_out(owner) } else { Outcome::Busy }
                 })
             }
             Response::Released { token, key } => {
@@ -118,6 +121,10 @@ impl<R: Reply> SessionState<R> {
             }
             Response::Member { index, position, count, address } => {
                 self.members.push(index, position, count, address);
+                Ok(())
+            }
+            Response::Holder(report) => {
+                self.holder = Some(Holder::new(report));
                 Ok(())
             }
             Response::Revoked { token } => {

@@ -13,6 +13,7 @@ use super::outbox::{Entry, Outbox};
 use super::pending::{Check, Cutoff, PendingRequests, Sent, Slot};
 use super::request::{CorrelationKey, Kind, Outcome, Reply, Request, UnansweredReason};
 use crate::system::clock::{MILLISECOND, SECOND};
+use crate::types::holder::Holder;
 
 /// How long after its wait an unanswered acquire is considered lost.
 const RESPONSE_GRACE: u64 = 5 * SECOND;
@@ -56,6 +57,8 @@ pub(super) struct SessionState<R> {
     pub(super) acknowledges: bool,
     /// Whether the last frame of this read was a `B` or `F` that a non-leader follows with its own `M`.
     pub(super) after_rejection: bool,
+    /// The holder report in the last frame, which belongs to the next one.
+    pub(super) holder: Option<Box<Holder>>,
     pub(super) redirects: Redirects,
     pub(super) members: MemberFrames,
     /// The tokens of revocation notices, until they are taken.

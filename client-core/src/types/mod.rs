@@ -2,6 +2,7 @@
 
 pub(crate) mod connection_error;
 pub(crate) mod error_kind;
+pub(crate) mod holder;
 pub(crate) mod key;
 pub(crate) mod key_status;
 pub(crate) mod log_topic;

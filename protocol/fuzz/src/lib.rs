@@ -169,6 +169,7 @@ const MEMBERS: Extensions = Extensions::MEMBERS;
 const DEFERRALS: Extensions = Extensions::DEFERRALS;
 const ADOPTIONS: Extensions = Extensions::ADOPTIONS;
 const CHAINS: Extensions = Extensions::CHAINS;
+const HOLDERS: Extensions = Extensions::HOLDERS;
 
 const REQUESTS: [(u8, usize, Extensions); 14] = [
     (b'A', 10, NONE),
@@ -187,7 +188,7 @@ const REQUESTS: [(u8, usize, Extensions); 14] = [
     (b'J', 17, CHAINS),
 ];
 
-const RESPONSES: [(u8, usize, Extensions); 22] = [
+const RESPONSES: [(u8, usize, Extensions); 23] = [
     (b'A', 16, NONE),
     (b'G', 20, FIRST),
     (b'T', 8, NONE),
@@ -210,6 +211,7 @@ const RESPONSES: [(u8, usize, Extensions); 22] = [
     (b'Y', 10, MEMBERS),
     (b'H', 16, DEFERRALS),
     (b'I', 17, ADOPTIONS),
+    (b'Q', 25, HOLDERS),
 ];
 
 impl Side for Request<'_> {
@@ -246,6 +248,10 @@ impl Side for Response<'_> {
         match op {
             b'O' if text.contains(&b' ') => key_and_value_fault(text, "bad_text"),
             b'Z' => (!text.is_empty()).then_some("bad_text"),
+            b'Q' => {
+                let legal = std::str::from_utf8(text).is_ok_and(|name| !name.chars().any(char::is_control));
+                (!legal).then_some("bad_text")
+            }
             b'Y' if text.is_empty() => Some("bad_text"),
             b'M' | b'L' | b'Y' => std::str::from_utf8(text).is_err().then_some("bad_text"),
             b'E' => {
@@ -303,8 +309,8 @@ fn response(data: &[u8]) {
         let later = [SHARES, ELECTIONS, REVOCATIONS, MEMBERS, DEFERRALS, ADOPTIONS]
             .into_iter()
             .filter(|&it| response.extensions.has(it));
-        let chains = if response.extensions.has(CHAINS) { ";ext=10".len() } else { 0 };
-        assert!(data.len() <= 128 + later.count() * ";ext=N".len() + chains);
+        let two_digits = [CHAINS, HOLDERS].into_iter().filter(|&it| response.extensions.has(it));
+        assert!(data.len() <= 128 + later.count() * ";ext=N".len() + two_digits.count() * ";ext=NN".len());
         assert_eq!(response.proves(b"secret", nonce), &data[..43] == digest(b"secret", nonce).as_bytes());
     }
     // Any bytes can be the secret. The correct digest verifies, and changing any character fails.

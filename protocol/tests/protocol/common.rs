@@ -3,7 +3,7 @@
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use ticketing_protocol::frame::{Request, Response};
-use ticketing_protocol::{Extensions, Key};
+use ticketing_protocol::{Extensions, HolderReport, HolderState, Key};
 use ticketing_protocol::{RejectCode, Value};
 
 /// Reads one file of vectors.
@@ -292,6 +292,15 @@ pub enum LaterResponse {
         count: u8,
         address: String,
     },
+    Q {
+        owner: Decimal,
+        holders: u32,
+        waiters: u32,
+        held: u32,
+        state: u8,
+        since: Option<u32>,
+        name: String,
+    },
     Z {
         token: Decimal,
     },
@@ -343,6 +352,17 @@ impl LaterResponse {
                 key: valid_key(key),
                 value: value.as_ref().map(|value| valid_value(key, value)),
             },
+            Self::Q { owner, holders, waiters, held, state, since, ref name } => {
+                Response::Holder(HolderReport {
+                    owner: owner.0,
+                    holders,
+                    waiters,
+                    held_secs: held,
+                    state: HolderState(state),
+                    state_secs: since,
+                    name,
+                })
+            }
             Self::Y { index, position, count, ref address } => {
                 Response::Member { index: index.0, position, count, address }
             }

@@ -122,6 +122,12 @@ fn extension_10() {
     check_later_extension(10, others);
 }
 
+#[test]
+fn extension_11() {
+    let others = UP_TO_6.union(Extensions::MEMBERS).union(Extensions::DEFERRALS).union(Extensions::ADOPTIONS);
+    check_later_extension(11, others.union(Extensions::CHAINS));
+}
+
 /// Checks the vectors of an extension, and that its ops are unknown if only `others` are enabled.
 fn check_later_extension(number: u8, others: Extensions) {
     let file: LaterExtension = load(&format!("extension_{number}.json"));
@@ -180,7 +186,7 @@ fn unknown_ops_are_rejected_at_their_first_byte() {
     for (extensions, requests, responses) in [
         (Extensions::NONE, "AR", "ABELMNRT"),
         (Extensions::FIRST, "ACPRV", "ABEGLMNPRT"),
-        (Extensions::CURRENT, "ACDHIJKOPRSVWX", "ABDEFGHIKLMNOPRSTUWXYZ"),
+        (Extensions::CURRENT, "ACDHIJKOPRSVWX", "ABDEFGHIKLMNOPQRSTUWXYZ"),
     ] {
         assert_eq!(known::<Request>(extensions), requests);
         assert_eq!(known::<Response>(extensions), responses);

@@ -108,6 +108,7 @@ mod state;
 mod types;
 
 pub use config::{Config, EngineLimits};
+pub use engine::blocker::{Blocker, ContendedKey};
 pub use engine::decider::Decider;
 pub use engine::inspect::{HeldKey, Holding, KeyWait, Waiting};
 pub use engine::{Engine, Stats};

@@ -142,6 +142,11 @@ impl Admin {
         client.map_or((None, None), |client| (Some(client.address.to_string()), client.name))
     }
 
+    /// How many seconds ago the last connection of an unfinished holder closed, if its client has none open.
+    pub(crate) fn closed_secs(&self, connection: Option<ConnId>, is_finished: bool) -> Option<u32> {
+        self.shared.addresses.closed_secs(self.shared.clock.now(), connection, is_finished)
+    }
+
     /// The name of a connection's credential. An owner prefix is self-reported, so it cannot identify one.
     pub(crate) fn credential(&self, connection: Option<ConnId>) -> Option<Arc<str>> {
         self.shared.addresses.of(Some(connection?), 0)?.credential

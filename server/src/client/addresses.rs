@@ -7,9 +7,11 @@ use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use ticketing_engine::{ConnId, HoldRecord};
+use ticketing_engine::{ConnId, HoldRecord, Nanos, SECOND};
 use ticketing_protocol::handshake::owner_prefix;
 use tokio::sync::Notify;
+
+use crate::clock::Clock;
 
 /// The number of closed connections to remember.
 const MAX_CLOSED: usize = 16_384;
@@ -50,16 +52,26 @@ impl ClientRef {
 }
 
 /// The addresses and names of clients.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct ClientAddresses {
+    clock: Clock,
     registry: Mutex<Registry>,
     sweep_due: Notify,
+}
+
+/// The connections of one client, which all announce the same owner prefix.
+#[derive(Clone, Copy, Debug, Default)]
+struct Presence {
+    open: u32,
+    last_closed_at: Nanos,
 }
 
 #[derive(Debug, Default)]
 struct Registry {
     by_connection: HashMap<ConnId, Client>,
     by_owner_prefix: BTreeSet<(u32, u64)>,
+    /// Has an entry for each prefix in `by_owner_prefix`.
+    presence: HashMap<u32, Presence>,
     /// The reasons of the operators' connections, each of which makes one forced release.
     reasons: HashMap<ConnId, Box<str>>,
     /// Closed connections, oldest first.
@@ -84,7 +96,14 @@ impl Registry {
         self.reasons.remove(&connection);
         if let Some(Client { owner_prefix: Some(prefix), .. }) = self.by_connection.remove(&connection) {
             self.by_owner_prefix.remove(&(prefix, connection.0));
+            if self.by_owner_prefix.range((prefix, 0)..=(prefix, u64::MAX)).next().is_none() {
+                self.presence.remove(&prefix);
+            }
         }
+    }
+
+    fn presence_of(&mut self, connection: ConnId) -> Option<&mut Presence> {
+        self.presence.get_mut(&self.by_connection.get(&connection)?.owner_prefix?)
     }
 }
 
@@ -92,9 +111,16 @@ impl Registry {
 pub(crate) struct OpenConnection<'a>(&'a ClientAddresses, ConnId);
 
 impl ClientAddresses {
+    pub(crate) fn new(clock: Clock) -> Self {
+        Self { clock, registry: Mutex::default(), sweep_due: Notify::new() }
+    }
+
     pub(crate) fn opened(&self, connection: ConnId, client: Client) -> OpenConnection<'_> {
         let mut registry = self.registry();
-        registry.by_owner_prefix.extend(client.owner_prefix.map(|prefix| (prefix, connection.0)));
+        if let Some(prefix) = client.owner_prefix {
+            registry.by_owner_prefix.insert((prefix, connection.0));
+            registry.presence.entry(prefix).or_default().open += 1;
+        }
         registry.by_connection.insert(connection, client);
         OpenConnection(self, connection)
     }
@@ -104,6 +130,23 @@ impl ClientAddresses {
         let registry = self.registry();
         let connection = registry.resolve(ClientRef::new(connection, owner))?;
         registry.by_connection.get(&connection).cloned()
+    }
+
+    /// Returns how many seconds ago the last connection of a holder's client closed, if none is open.
+    ///
+    /// That suggests a crash, so the result is `None` in the cases where it would not:
+    /// - The holder has finished, and may exit.
+    /// - The client has announced no owner prefix, so its other connections cannot be recognized.
+    /// - The holder has no `connection` to this leader. It may not have found it yet.
+    pub(crate) fn closed_secs(
+        &self,
+        now: Nanos,
+        connection: Option<ConnId>,
+        is_finished: bool,
+    ) -> Option<u32> {
+        let connection = connection.filter(|_| !is_finished)?;
+        let Presence { open, last_closed_at } = *self.registry().presence_of(connection)?;
+        (now.saturating_sub(last_closed_at) / SECOND).try_into().ok().filter(|_| open == 0)
     }
 
     /// The latest connections of the client behind an acquire. An owner prefix is self-reported, so they must also
@@ -185,6 +228,10 @@ impl OpenConnection<'_> {
 impl Drop for OpenConnection<'_> {
     fn drop(&mut self) {
         let mut registry = self.0.registry();
+        if let Some(presence) = registry.presence_of(self.1) {
+            *presence =
+                Presence { open: presence.open.saturating_sub(1), last_closed_at: self.0.clock.now() };
+        }
         registry.closed.push_back(self.1);
         if registry.closed.len() == SWEEP_AT {
             self.0.sweep_due.notify_one();
@@ -213,7 +260,7 @@ mod tests {
 
     #[test]
     fn an_address_outlives_its_connection_for_a_while() {
-        let addresses = ClientAddresses::default();
+        let addresses = ClientAddresses::new(Clock::SYSTEM);
         let _stays = addresses.opened(ConnId(0), client(1, None));
         for connection in 1..=MAX_CLOSED as u64 + 1 {
             drop(addresses.opened(ConnId(connection), client(1, Some(7))));
@@ -227,8 +274,31 @@ mod tests {
     }
 
     #[test]
+    fn a_holder_is_closed_only_if_it_is_unfinished_and_its_client_has_no_open_connection() {
+        let addresses = ClientAddresses::new(Clock::of(|| 100 * SECOND));
+        let closed = |connection| addresses.closed_secs(112 * SECOND, Some(ConnId(connection)), false);
+        let [first, second] = [1, 2].map(|id| addresses.opened(ConnId(id), client(1, Some(7))));
+        let _other_client = addresses.opened(ConnId(3), client(1, Some(8)));
+        drop(addresses.opened(ConnId(4), client(1, None)));
+        drop(first);
+        assert_eq!([1, 2, 3, 4, 5].map(closed), [None; 5]);
+        drop(second);
+        assert_eq!([1, 2, 3, 4].map(closed), [Some(12), Some(12), None, None]);
+        assert_eq!(addresses.closed_secs(112 * SECOND, Some(ConnId(1)), true), None);
+        assert_eq!(addresses.closed_secs(112 * SECOND, None, false), None);
+
+        let reconnected = addresses.opened(ConnId(5), client(1, Some(7)));
+        assert_eq!(closed(1), None);
+        drop(reconnected);
+        addresses.sweep(usize::MAX, &[ClientRef::Connection(ConnId(1))].into());
+        assert_eq!(closed(1), Some(12));
+        addresses.sweep(usize::MAX, &BTreeSet::new());
+        assert!(addresses.registry().presence.keys().eq(&[8]));
+    }
+
+    #[test]
     fn owner_maps_to_the_latest_client_with_the_nearest_lower_prefix() {
-        let addresses = ClientAddresses::default();
+        let addresses = ClientAddresses::new(Clock::SYSTEM);
         for (port, prefix) in [(1, Some(100)), (2, Some(102)), (3, Some(100)), (4, None)] {
             drop(addresses.opened(ConnId(port.into()), client(port, prefix)));
         }

@@ -8,8 +8,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::Waker;
 
 use ticketing_engine::{Answer, ConnId, Engine, Input, Nanos, Quotas};
-use ticketing_protocol::Extensions;
 use ticketing_protocol::frame::Response;
+use ticketing_protocol::{Extensions, HolderReport};
 
 use crate::client::closing::Ending;
 use crate::client::requests::{Outstanding, Requests};
@@ -214,6 +214,16 @@ pub(crate) struct ResponseWriter<'a> {
 }
 
 impl ResponseWriter<'_> {
+    /// Adds the report that precedes a timeout, if the session has extension 11.
+    pub(crate) fn push_holder<'r>(&mut self, report: impl FnOnce() -> Option<HolderReport<'r>>) {
+        if self.extensions.has(Extensions::HOLDERS)
+            && !self.contents.closed
+            && let Some(report) = report()
+        {
+            Response::Holder(report).encode(&mut self.contents.frames);
+        }
+    }
+
     /// # Errors
     /// Returns the grant, if the response is one and the connection has closed.
     pub(crate) fn push(&mut self, answer: Answer<'_>) -> Result<(), UndeliveredGrant> {

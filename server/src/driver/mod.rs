@@ -6,6 +6,7 @@
 
 pub(crate) mod commit;
 mod grants;
+mod holders;
 pub(crate) mod interceptor;
 mod late_commits;
 mod leadership;
@@ -31,11 +32,13 @@ use tokio::task::yield_now;
 use tokio::time::Instant;
 
 use crate::busy::BusyResponses;
+use crate::client::addresses::ClientAddresses;
 use crate::client::mailbox::{Inspect, Mailbox, Message, ResponseWriter, UndeliveredGrant};
 use crate::client::responses::rejection_as_busy;
 use crate::clock::Clock;
 use crate::driver::commit::{Commit, Event, Log};
 use crate::driver::grants::Grants;
+use crate::driver::holders::HolderReports;
 use crate::driver::interceptor::Interceptor;
 use crate::driver::leadership::Leadership;
 use crate::driver::recorder::Recorder;
@@ -122,6 +125,7 @@ pub(crate) struct Driver<L, I> {
     /// Expired leases for logging. Entries are dropped when the logger falls behind.
     pub(crate) expired: mpsc::Sender<ExpiredLease>,
     pub(crate) recorder: Recorder,
+    pub(crate) addresses: Arc<ClientAddresses>,
     pub(crate) interceptor: I,
 }
 
@@ -489,8 +493,9 @@ impl<L: Log, I: Interceptor> Driver<L, I> {
         // Responses for one connection are usually consecutive, so its mailbox stays locked.
         let (mut open, mut keeper): (Option<(ConnId, ResponseWriter<'_>)>, _) = (None, None);
         let decided = self.clock.now();
-        let Self { decider, interceptor, published, .. } = self;
-        decider.drain(|id, answer| {
+        let Self { decider, interceptor, published, addresses, .. } = self;
+        let mut holders = HolderReports::new(addresses, decided);
+        decider.drain_with_contention(|id, answer, contended| {
             interceptor.answer(now, id, answer);
             grants.responded(decided, answer, &published.timings);
             if matches!(answer, Answer::Rejected { .. })
@@ -505,9 +510,13 @@ impl<L: Log, I: Interceptor> Driver<L, I> {
                 keeper = mailbox.and_then(|mailbox| mailbox.keeper());
                 open = mailbox.map(|mailbox| (id, mailbox.writer(leader_hint)));
             }
-            if let Some((_, answers)) = &mut open
-                && let Err(grant) = answers.push(answer)
+            let Some((_, answers)) = &mut open else { return };
+            if let (Some(contended), Answer::TimedOut { owner, .. } | Answer::Busy { owner, .. }) =
+                (contended, answer)
             {
+                answers.push_holder(|| holders.report(owner, contended));
+            }
+            if let Err(grant) = answers.push(answer) {
                 undelivered.push((keeper, grant));
             }
         });

@@ -87,6 +87,7 @@ fn driver<L>(clock: Clock) -> (mpsc::Sender<Message>, Driver<L, Checked>) {
         handover: Handover::default(),
         expired: mpsc::channel(1).0,
         recorder: Recorder::default(),
+        addresses: Arc::new(ClientAddresses::new(clock)),
         interceptor: Checked,
     };
     (sender, driver)

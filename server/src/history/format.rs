@@ -131,7 +131,7 @@ mod tests {
     #[test]
     fn lines_are_json_without_invisible_characters() {
         let hostile = "ü\"}\\\n\u{1b}[31m\u{7f}\u{85}\u{2028}\u{202e}\u{e0041}";
-        let (addresses, mut out) = (ClientAddresses::default(), Vec::new());
+        let (addresses, mut out) = (ClientAddresses::new(Clock::SYSTEM), Vec::new());
         let (name, credential) = (Some(hostile.into()), Some("web".into()));
         let client = Client { address: ([10, 0, 0, 7], 1).into(), name, credential, owner_prefix: None };
         drop(addresses.opened(ConnId(1), client));

@@ -8,6 +8,7 @@ mod cluster;
 mod deferrals;
 mod diagnosis;
 mod history;
+mod holders;
 mod limits;
 mod locks;
 mod log;

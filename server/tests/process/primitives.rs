@@ -189,8 +189,8 @@ fn invalid_limits_and_values_close_only_their_connection() {
 #[test]
 fn settings_remove_only_the_extensions_that_depend_on_them() {
     for (setting, offered) in [
-        ("--max-hold", ";ext=1;ext=2;ext=4;ext=6;ext=8;ext=10;"),
-        ("--place-grace", ";ext=1;ext=3;ext=4;ext=5;ext=6;ext=8;ext=9;ext=10;"),
+        ("--max-hold", ";ext=1;ext=2;ext=4;ext=6;ext=8;ext=10;ext=11;"),
+        ("--place-grace", ";ext=1;ext=3;ext=4;ext=5;ext=6;ext=8;ext=9;ext=10;ext=11;"),
     ] {
         let raw = open(&Server::start(&[setting, "0"]));
         assert!(raw.greeting().contains(offered), "{}", raw.greeting());

@@ -174,6 +174,8 @@ pub enum Reply {
     Revoked { token: u64 },
     /// `H` (extension 8).
     ReleaseDeferred { token: u64, delay_ms: u64, key: Vec<u8> },
+    /// `Q` (extension 11).
+    Holder { owner: u64, holders: u32, waiters: u32, held: u32, state: u8, since: u32, name: String },
     /// `M`.
     Moved(String),
     /// `L`.
@@ -246,6 +248,7 @@ impl Reply {
     pub fn parse(bytes: &[u8]) -> Option<(Self, usize)> {
         let header: usize = match bytes.first()? {
             b'S' => 32,
+            b'Q' => 25,
             b'O' => 24,
             b'F' => 10,
             b'A' | b'P' | b'X' | b'H' => 16,
@@ -303,6 +306,15 @@ impl Reply {
                 }
             }
             b'H' => Self::ReleaseDeferred { token: u64_at(0), delay_ms: u64_at(8), key },
+            b'Q' => Self::Holder {
+                owner: u64_at(0),
+                holders: u32_at(8),
+                waiters: u32_at(12),
+                held: u32_at(16),
+                state: bytes[21],
+                since: u32_at(21),
+                name: string(key),
+            },
             b'Z' => Self::Revoked { token: u64_at(0) },
             b'M' => Self::Moved(string(key)),
             b'L' => Self::Leader(string(key)),
@@ -336,7 +348,11 @@ impl Reply {
             | Self::Declared { key, .. }
             | Self::ReleaseDeferred { key, .. }
             | Self::Observed { key, .. } => Some(key),
-            Self::Revoked { .. } | Self::Moved(_) | Self::Leader(_) | Self::Error(_) => None,
+            Self::Revoked { .. }
+            | Self::Holder { .. }
+            | Self::Moved(_)
+            | Self::Leader(_)
+            | Self::Error(_) => None,
         }
     }
 }
@@ -367,6 +383,10 @@ impl fmt::Debug for Reply {
                 write!(f, "X(owner {owner}, place {place} of {waiters}, {key})")
             }
             Self::Rejected { op, code, id, .. } => write!(f, "F({op} {id}, code {code}, {key})"),
+            Self::Holder { owner, holders, waiters, held, state, since, name } => write!(
+                f,
+                "Q(owner {owner}, {holders} holders, {waiters} waiters, held {held} s, state {state} for {since} s, {name:?})"
+            ),
             Self::Declared { token, .. } => write!(f, "D(token {token}, {key})"),
             Self::Observed { id, token, holders, waiters, value, .. } => {
                 write!(f, "O(id {id}, token {token}, {holders} holders, {waiters} waiters, {key}, {value:?})")

@@ -98,7 +98,7 @@ class LockedCommand(BaseCommand):
             if has_started:
                 raise
             if isinstance(error, TicketTimeout):
-                raise CommandError(f"skipped: lock {error.key!r} is held", returncode=_SKIPPED) from error
+                raise CommandError(f"skipped: {error}", returncode=_SKIPPED) from error
             raise CommandError(f"{name} cannot acquire its lock: {error}") from error
         return result
 

@@ -39,7 +39,7 @@ def start_command(project: Project, body: str, drain_secs: int = 1, setup: str =
 
 def test_second_command_is_skipped(server: Server, tmp_path: Path) -> None:
     with Project(tmp_path, server.address) as project:
-        for status, output in (0, r"with the token \d+"), (75, "skipped: lock 'digest' is held"):
+        for status, output in (0, r"with the token \d+"), (75, r'skipped: lock "digest": held for \d+ s by .*, which finished'):
             command = project.start("-m", "django", "digest")
             command.find(output)
             assert command.process.wait(TIMEOUT) == status

@@ -93,6 +93,7 @@ impl Acquire {
     /// Continues a multi-lock acquire. The queue of an earlier key can leave too little time for another query.
     pub(crate) fn following(mut self, previous: Option<&Self>) -> Self {
         self.was_queued = previous.is_some_and(|previous| previous.was_queued);
+        self.set_wait_secs = previous.map_or(0, Self::call_wait_secs);
         self
     }
 
@@ -119,7 +120,7 @@ impl Acquire {
         let can_confirm = self.params.resolve && self.handle.as_deref().is_none_or(reports_positions);
         match (can_confirm && !self.was_queued || self.ends_in_outage(), cause) {
             (true, Cause::Deadline) => Cause::DeadlineUnanswered,
-            (true, Cause::Timeout) => Cause::WaitUnanswered,
+            (true, Cause::Timeout(_)) => Cause::WaitUnanswered,
             (_, cause) => cause,
         }
     }
@@ -135,7 +136,7 @@ impl Acquire {
         self.lost = None;
         self.step = Step::Withdrawn(Box::pin(async move {
             let closed = shared.within(Some(left), shared.reached(Phase::Draining)).await;
-            closed.map_or(Cause::Timeout, |()| Cause::Closed)
+            closed.map_or_else(Cause::timeout, |()| Cause::Closed)
         }));
     }
 

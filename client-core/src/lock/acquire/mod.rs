@@ -36,6 +36,7 @@ use crate::state::quota::{Permit, QuotaClass};
 use crate::system::clock::SECOND;
 use crate::system::mutex::Mutex;
 use crate::telemetry::{Mode, WaitRecorder};
+use crate::types::holder::{Holder, TimeoutDetails};
 
 /// How long a try-lock waits for a session. Also the minimum time allowed to replace a lost session.
 const MIN_SESSION_WAIT: u64 = SECOND;
@@ -99,6 +100,8 @@ pub struct Acquire {
     chain: Option<Box<Chain>>,
     /// Whether a position query has confirmed that the call was queued.
     was_queued: bool,
+    /// For a later key of a set: the wait of the whole call, in seconds.
+    set_wait_secs: u32,
     /// Shared with [`Placement`] handles. Allocated only if one is created.
     sent_to: OnceLock<Arc<Mutex<SentTo>>>,
     span: Span,
@@ -174,6 +177,7 @@ impl Acquire {
             deadline: None,
             chain: None,
             was_queued: false,
+            set_wait_secs: 0,
             sent_to: OnceLock::new(),
             span: Span::none(),
             starts_recorder: false,
@@ -357,6 +361,16 @@ impl Acquire {
         ticket
     }
 
+    /// The error for a server's timeout.
+    fn timeout(&self, holder: Option<Box<Holder>>) -> Cause {
+        Cause::Timeout(TimeoutDetails { wait_secs: self.call_wait_secs(), holder })
+    }
+
+    /// The wait of the whole call. A later key of a set has only the rest of it.
+    fn call_wait_secs(&self) -> u32 {
+        self.params.wait_secs.max(self.set_wait_secs)
+    }
+
     /// The error for a `Busy` response on the session `handle`.
     fn busy(&self, handle: Option<&SessionHandle>) -> Cause {
         // Shutdown may have cancelled the waiter.
@@ -374,13 +388,13 @@ impl Acquire {
             Response::Granted { grant, ends_at } => {
                 self.accept(grant, ends_at, self.owner, self.handle.as_deref())
             }
-            Response::TimedOut if self.is_withdrawn() => {
+            Response::TimedOut(_) if self.is_withdrawn() => {
                 self.await_timeout();
                 return None;
             }
-            Response::TimedOut if self.is_cut_short() => Err(Cause::WaitNotExtended),
-            Response::TimedOut if self.ends_in_outage() => Err(Cause::WaitUnanswered),
-            Response::TimedOut => Err(Cause::Timeout),
+            Response::TimedOut(_) if self.is_cut_short() => Err(Cause::WaitNotExtended),
+            Response::TimedOut(_) if self.ends_in_outage() => Err(Cause::WaitUnanswered),
+            Response::TimedOut(holder) => Err(self.timeout(holder)),
             Response::Rejected(code) => Err(self.rejected(code)),
             Response::Busy => Err(self.busy(self.handle.as_deref())),
             Response::Unsent(permit) => {
@@ -442,7 +456,7 @@ impl Acquire {
     fn not_acquired(&self) -> Cause {
         match (self.wait_elapsed(), self.params.is_hold) {
             (false, _) => Cause::PositionLost,
-            (true, false) => Cause::Timeout,
+            (true, false) => Cause::timeout(),
             (true, true) => Cause::WaitUnanswered,
         }
     }
@@ -470,9 +484,13 @@ impl Acquire {
 
     /// A nested `hold` cannot be rejected, because a task that the block has started may wait legitimately.
     fn explain(&self, cause: Cause) -> Cause {
-        let has_waited = self.params.wait_secs > 0 && matches!(cause, Cause::Timeout | Cause::Deadline);
-        let is_nested = has_waited && self.params.is_hold && self.broker_ref.0.held.has_key(&self.key);
-        if is_nested { Cause::TimeoutWhileHeld } else { cause }
+        let is_nested =
+            || self.params.wait_secs > 0 && self.params.is_hold && self.broker_ref.0.held.has_key(&self.key);
+        match cause {
+            Cause::Timeout(details) if is_nested() => Cause::TimeoutWhileHeld(details),
+            Cause::Deadline if is_nested() => Cause::TimeoutWhileHeld(TimeoutDetails::default()),
+            cause => cause,
+        }
     }
 
     /// Withdraws the request, and releases any grant.
@@ -485,7 +503,9 @@ impl Acquire {
             // which releases its grant.
             response.close();
             match (response.try_recv(), &self.handle) {
-                (Ok(Response::Granted { .. } | Response::TimedOut | Response::Busy), _) => is_orphan = false,
+                (Ok(Response::Granted { .. } | Response::TimedOut(_) | Response::Busy), _) => {
+                    is_orphan = false
+                }
                 (Ok(response), _) => is_orphan |= response.is_unresolved(),
                 // If the session is closed, there is nothing to cancel.
                 (Err(_), Some(handle)) => {

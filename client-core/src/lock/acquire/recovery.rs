@@ -101,8 +101,10 @@ impl Acquire {
             Cause::Busy
         } else if self.is_cut_short() {
             Cause::WaitNotExtended
+        } else if let Outcome::TimedOut(holder) = outcome {
+            self.timeout(holder.clone())
         } else {
-            Cause::Timeout
+            Cause::timeout()
         }
     }
 

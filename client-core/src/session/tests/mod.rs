@@ -168,7 +168,7 @@ impl Rig {
                 format!("observed {leader:?} {}+{}", status.holders, status.waiters)
             }
             Outcome::Rejected(code) => format!("rejected {}", code.0),
-            Outcome::TimedOut => "timed out".to_owned(),
+            Outcome::TimedOut(_) => "timed out".to_owned(),
             Outcome::Busy => "busy".to_owned(),
             Outcome::Place { place, waiters } => format!("place {place}/{waiters}"),
             Outcome::Renewed { ends_at } => format!("renewed ends {}", ms(*ends_at)),

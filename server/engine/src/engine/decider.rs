@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use crate::config::Config;
+use crate::engine::blocker::ContendedKey;
 use crate::engine::{Engine, Restart, Stats};
 use crate::invariant::ensure;
 use crate::quotas::Quotas;
@@ -228,6 +229,14 @@ impl Decider {
     /// While a batch of an earlier epoch has no outcome, later responses for the same connection
     /// and key are held back to preserve order.
     pub fn drain(&mut self, mut out: impl FnMut(ConnId, Answer<'_>)) {
+        self.drain_with_contention(|connection, answer, _| out(connection, answer));
+    }
+
+    /// Like [`Self::drain`], and also passes the key of each acquire that has timed out or was withdrawn.
+    pub fn drain_with_contention(
+        &mut self,
+        mut out: impl FnMut(ConnId, Answer<'_>, Option<ContendedKey<'_>>),
+    ) {
         let Self { past, engine, .. } = self;
         for index in 0..past.len() {
             let (earlier, rest) = past.split_at_mut(index);

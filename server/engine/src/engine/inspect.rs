@@ -239,7 +239,7 @@ impl Engine {
     }
 }
 
-fn known(connection: ConnId) -> Option<ConnId> {
+pub(super) fn known(connection: ConnId) -> Option<ConnId> {
     Some(connection).filter(|&connection| connection != ConnId::FORMER)
 }
 

@@ -1,5 +1,6 @@
 //! The engine's public API. The logic is in `requests` and `transitions`.
 
+pub(crate) mod blocker;
 mod check;
 pub(crate) mod decider;
 mod history;
@@ -15,7 +16,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use ticketing_timers::Timers;
 
 use crate::collections::hash::Seed;
+use crate::collections::key_arena::Keyed as _;
 use crate::config::{Config, EngineLimits};
+use crate::engine::blocker::ContendedKey;
 use crate::replication::pipeline::{Batch, Pipeline, if_rejected, if_unknown};
 use crate::state::connections::Connections;
 use crate::state::deferrals::Deferrals;
@@ -261,17 +264,22 @@ impl Engine {
     ///
     /// The responses of one batch are emitted in decision order, except that those which need no
     /// commit may overtake those which do.
-    pub fn drain(&mut self, out: impl FnMut(ConnId, Answer<'_>)) {
-        self.drain_unless(|_, _| false, out);
+    pub fn drain(&mut self, mut out: impl FnMut(ConnId, Answer<'_>)) {
+        self.drain_unless(|_, _| false, |connection, answer, _| out(connection, answer));
     }
 
     /// Like [`Engine::drain`], but skips responses whose connection and key match `held_back`.
     pub(crate) fn drain_unless(
         &mut self,
         held_back: impl Fn(ConnId, &[u8]) -> bool,
-        out: impl FnMut(ConnId, Answer<'_>),
+        mut out: impl FnMut(ConnId, Answer<'_>, Option<ContendedKey<'_>>),
     ) {
-        self.pipeline.drain(&mut self.connections, held_back, out);
+        let Self { pipeline, connections, locks, deferrals, .. } = self;
+        pipeline.drain(connections, held_back, |pending, answer| {
+            let is_contended = pending.is_withdrawal || matches!(answer, Answer::TimedOut { .. });
+            let contended = is_contended.then(|| ContendedKey { key: answer.key(), locks, deferrals });
+            out(pending.connection, answer, contended);
+        });
     }
 
     /// Returns whether a response for this connection and key is decided but not yet sent.

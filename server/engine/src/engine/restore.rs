@@ -10,7 +10,7 @@
 //! | `deferrals` | Replicated as a [lease and a marker](crate::requests::defer), which round the time up to a second. |
 //! | Grant: `claims` | Lost. Each leader allows one more claim at the hold limit, or restarts a hold that no client has received. |
 //! | Grant: `connection` | Lost. It is only reported, and the next renewal sets it. |
-//! | Grant: `timing`; waiter: `earlier_wait_secs` | Lost. They are only reported. |
+//! | Grant: `timing`; waiter: `earlier_wait_secs`; deferral: `finished_at` | Lost. They are only reported. |
 //! | Waiter: key, owner, `arrival`, `limit`, `wait_secs` | Replicated with a delay. A waiter without an entry loses its position, and its attach reports that. |
 //! | Waiter: `connection`, `received`, a changed `lease_secs` | Lost. The attach sets them, also for a grant that precedes it. |
 //! | Waiter: an extended deadline | Lost. The wait restarts at the maximum, and the client enforces its own deadline. |
@@ -285,7 +285,11 @@ impl Engine {
                 let delay = further_secs.saturating_add(held.lease_secs.into()).saturating_mul(SECOND);
                 self.deferrals.insert(
                     held.id,
-                    Deferral { release_at: held.since.saturating_add(delay), marker: place },
+                    Deferral {
+                        release_at: held.since.saturating_add(delay),
+                        marker: place,
+                        finished_at: None,
+                    },
                 );
             } else {
                 orphans.push(place);

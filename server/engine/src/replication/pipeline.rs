@@ -59,6 +59,8 @@ pub(crate) struct PendingAnswer {
     pub(crate) connection: ConnId,
     pub(crate) answer: Answer<'static>,
     pub(crate) dependency: CommitDependency,
+    /// The response confirms that a client has cancelled its queued acquire. That is how most long waits time out.
+    pub(crate) is_withdrawal: bool,
 }
 
 impl PendingAnswer {
@@ -254,15 +256,36 @@ impl Pipeline {
         answer: Answer<'_>,
     ) {
         connections.add_pending(connection);
-        let gate = self.seed.of_connection(connection, answer.key());
+        let (batch, dependency) = self.earliest_batch(connection, answer.key());
+        batch.add(connection, answer, dependency);
+    }
+
+    /// Like [`Self::answer_immediately`], for the `Busy` response to a queued acquire that its client has cancelled.
+    pub(crate) fn confirm_withdrawal(
+        &mut self,
+        connections: &mut Connections,
+        connection: ConnId,
+        owner: u64,
+        key: &[u8],
+    ) {
+        connections.add_pending(connection);
+        let (batch, dependency) = self.earliest_batch(connection, key);
+        let answer = Answer::Busy { owner, key: &[] };
+        batch.push(PendingAnswer { connection, answer, dependency, is_withdrawal: true }, key, &[]);
+    }
+
+    /// Returns the batch for a response that needs no commit, and whether it must wait for an earlier response there.
+    #[inline(always)]
+    fn earliest_batch(&mut self, connection: ConnId, key: &[u8]) -> (&mut PendingBatch, CommitDependency) {
+        let gate = self.seed.of_connection(connection, key);
         if self.open.has_gate(gate) {
-            return self.open.add(connection, answer, CommitDependency::Ordered);
+            return (&mut self.open, CommitDependency::Ordered);
         }
         // A linear scan is fine, because few batches are in flight at a time.
         let mut waiting = self.sealed.iter_mut().rev().filter(|batch| !batch.is_settled() && !self.abandoned);
         match waiting.find(|batch| batch.has_gate(gate)) {
-            Some(batch) => batch.add(connection, answer, CommitDependency::Ordered),
-            None => self.open.add(connection, answer, CommitDependency::Independent),
+            Some(batch) => (batch, CommitDependency::Ordered),
+            None => (&mut self.open, CommitDependency::Independent),
         }
     }
 
@@ -412,7 +435,7 @@ impl Pipeline {
         &mut self,
         connections: &mut Connections,
         held_back: impl Fn(ConnId, &[u8]) -> bool,
-        mut out: impl FnMut(ConnId, Answer<'_>),
+        mut out: impl FnMut(&PendingAnswer, Answer<'_>),
     ) {
         let (seed, abandoned) = (self.seed, self.abandoned);
         let mut emit = |batch: &mut PendingBatch, earlier: &[PendingBatch]| {
@@ -531,9 +554,15 @@ impl PendingBatch {
 
     #[inline(always)]
     fn add(&mut self, connection: ConnId, answer: Answer<'_>, dependency: CommitDependency) {
-        self.independent += usize::from(dependency == CommitDependency::Independent);
-        let pending = PendingAnswer { connection, answer: answer.rebind(&[], &[]), dependency };
-        self.answers.push(pending, answer.key(), answer.declared());
+        let pending =
+            PendingAnswer { connection, answer: answer.rebind(&[], &[]), dependency, is_withdrawal: false };
+        self.push(pending, answer.key(), answer.declared());
+    }
+
+    #[inline(always)]
+    fn push(&mut self, pending: PendingAnswer, key: &[u8], declared: &[u8]) {
+        self.independent += usize::from(pending.dependency == CommitDependency::Independent);
+        self.answers.push(pending, key, declared);
     }
 
     /// Emits and removes the responses that match `wanted`. Until the batch is settled, only
@@ -541,7 +570,7 @@ impl PendingBatch {
     fn emit(
         &mut self,
         connections: &mut Connections,
-        out: &mut impl FnMut(ConnId, Answer<'_>),
+        out: &mut impl FnMut(&PendingAnswer, Answer<'_>),
         wanted: impl Fn(&PendingAnswer, &[u8]) -> bool,
     ) {
         let from = if self.is_settled() { 0 } else { self.scanned };
@@ -551,7 +580,7 @@ impl PendingBatch {
         {
             emitted += 1;
             if connections.remove_pending(pending.connection) {
-                out(pending.connection, pending.answer.rebind(key, declared));
+                out(pending, pending.answer.rebind(key, declared));
             }
         }
         if emitted == self.answers.len() {

@@ -359,7 +359,11 @@ impl Engine {
     pub(super) fn busy(&mut self, connection: ConnId, owner: u64, key: &[u8], reason: BusyReason) {
         self.pipeline.busy.add(reason, 1, key);
         self.stats.busy += 1;
-        self.pipeline.answer_immediately(&mut self.connections, connection, Answer::Busy { owner, key });
+        if reason == BusyReason::Cancelled {
+            self.pipeline.confirm_withdrawal(&mut self.connections, connection, owner, key);
+        } else {
+            self.pipeline.answer_immediately(&mut self.connections, connection, Answer::Busy { owner, key });
+        }
     }
 
     pub(super) fn timed_out(&mut self, connection: ConnId, owner: u64, key: &[u8]) {

@@ -13,6 +13,7 @@ use crate::replication::pipeline::CommitDependency;
 use crate::replication::table::QueueEntryRef;
 use crate::state::deferrals::Deferral;
 use crate::state::grant::GrantId;
+use crate::state::lease::seconds;
 use crate::types::{Answer, ConnId, Effect, MILLISECOND, Nanos, SECOND};
 
 const MAX_LEASE_SECS: u8 = 250;
@@ -84,6 +85,7 @@ impl Engine {
 
     /// Replaces the lease of a grant with the next link of its deferral.
     fn log_deferral(&mut self, now: Nanos, id: GrantId, release_at: Nanos) {
+        let finished_at = self.deferrals.get(id).map_or(Some(seconds(now)), |previous| previous.finished_at);
         self.end_deferral(id);
         let Some(grant) = self.locks.grant_mut(id).debug_expect("the grant exists") else { return };
         let left_secs = release_at.saturating_sub(now).div_ceil(SECOND).max(1);
@@ -111,7 +113,7 @@ impl Engine {
             waited_ms: 0,
             lease_secs: 0,
         });
-        self.deferrals.insert(id, Deferral { release_at, marker });
+        self.deferrals.insert(id, Deferral { release_at, marker, finished_at });
     }
 
     /// Removes a grant's deferral, if it has one.

@@ -10,6 +10,8 @@ pub(crate) struct Deferral {
     pub(crate) release_at: Nanos,
     /// The queue entry number of its marker in the log.
     pub(crate) marker: u64,
+    /// When the holder finished, in seconds of the engine's clock. It is only reported, and a failover loses it.
+    pub(crate) finished_at: Option<i32>,
 }
 
 #[derive(Debug, Default)]

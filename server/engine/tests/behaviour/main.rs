@@ -5,6 +5,7 @@
 mod adoption;
 mod agreement;
 mod backlog;
+mod blocker;
 mod busy;
 mod chains;
 mod checker;

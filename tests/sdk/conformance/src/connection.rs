@@ -148,6 +148,7 @@ impl<'a> Connection<'a> {
             deferrals,
             adoptions,
             chains,
+            holders,
             ..
         } = *open;
         self.greet(&Greet {
@@ -162,6 +163,7 @@ impl<'a> Connection<'a> {
             deferrals,
             adoptions,
             chains,
+            holders,
             domain,
             nonce,
         })
@@ -195,6 +197,7 @@ impl<'a> Connection<'a> {
                     deferrals,
                     adoptions,
                     chains,
+                    holders,
                     ..
                 } = *greet;
                 let (renewals, shares) = (
@@ -212,6 +215,7 @@ impl<'a> Connection<'a> {
                     deferrals,
                     adoptions,
                     chains,
+                    holders,
                 ]);
                 let nonce = greet.nonce.clone();
                 line + " " + &nonce.unwrap_or_else(|| handshake::nonce(rand::random()))
@@ -432,9 +436,9 @@ fn any_of(requests: &[&Request]) -> String {
     text.join(" or ")
 }
 
-/// The handshake fields that offer or accept extensions 1 to 6. All require extension 1, and extension 5 also
+/// The handshake fields that offer or accept the extensions, from 1. All require extension 1, and extension 5 also
 /// requires 3 and 4.
-fn extensions(mut included: [bool; 10]) -> String {
+fn extensions(mut included: [bool; 11]) -> String {
     let [first, _, renewals, shares, elections, ..] = &mut included;
     *elections &= *renewals && *shares;
     if !*first {

@@ -92,6 +92,11 @@ pub(crate) fn response(response: &Response, owners: &Owners) -> Result<Vec<u8>, 
         Response::Rejected { op, code, owner, key } => {
             frame(b'F', &[op.to_string().as_bytes(), &[*code], &owners.of(owner)?], key.bytes())
         }
+        Response::Holder { owner, holders, waiters, held, state, since, name } => {
+            let counts = [holders, waiters, held].map(|number| number.to_be_bytes()).concat();
+            let since = since.unwrap_or(u32::MAX).to_be_bytes();
+            frame(b'Q', &[&owners.of(owner)?, &counts, &[*state], &since], name.as_bytes())
+        }
         Response::Revoked(token) => frame(b'Z', &[&token.0.to_be_bytes()], b""),
         Response::Member { index, position, count, address } => {
             frame(b'Y', &[&index.0.to_be_bytes(), &[*position, *count]], address.as_bytes())

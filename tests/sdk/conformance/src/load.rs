@@ -240,6 +240,7 @@ fn check_owners(scenario: &Scenario) -> Result<()> {
         | Response::Busy(AcquireRef { owner: Owner::Named(name), .. })
         | Response::Extended { owner: Owner::Named(name), .. }
         | Response::Rejected { owner: Owner::Named(name), .. }
+        | Response::Holder { owner: Owner::Named(name), .. }
         | Response::Place { owner: Owner::Named(name), .. } = response
         {
             used.insert(name.clone());

@@ -133,6 +133,7 @@ impl Recorder {
             | Reply::ReleaseDeferred { .. }
             | Reply::Observed { .. }
             | Reply::Revoked { .. }
+            | Reply::Holder { .. }
             | Reply::Moved(_)
             | Reply::Leader(_)
             | Reply::Error(_) => None,

@@ -117,6 +117,7 @@ impl OpenRequests {
             | Response::Error { .. }
             | Response::Elsewhere { .. }
             | Response::Unknown { .. }
+            | Response::Holder(_)
             | Response::Renewed { .. } => {}
             _ => {
                 ctx.ledger.fail("Framing", format!("connection {}: unexpected {frame:?}", self.conn));

@@ -149,8 +149,8 @@ class StandbyScheduler(Scheduler):
                 claim = self._broker.hold(key, wait=0, hold_at_least=CLAIM_SECS).acquire_sync()
                 # The server would count an expiry as a crash. The release is in the background, so it cannot fail the firing.
                 claim._handle.discard()
-        except TicketTimeout:
-            logger.debug("firing was already sent entry=%r", entry.name)
+        except TicketTimeout as error:
+            logger.debug("firing was already sent entry=%r error=%s", entry.name, error)
         except TicketError as error:
             logger.warning("cannot claim firing entry=%r error=%s", entry.name, error)
             self._leave_due(entry)

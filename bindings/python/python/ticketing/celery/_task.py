@@ -189,7 +189,7 @@ def locked[**P, R](
         elif mode == "skip" and task and task.request.retries:
             mode = "retry"
         if mode == "skip" and is_contention:
-            logger.info("task skipped: lock is held task=%s key=%r", name, error.key)
+            logger.info("task skipped: %s task=%s", error, name)
             return
         if is_worker_error := isinstance(error, WORKER_ERRORS):
             logger.error("task not started: %s task=%s kind=%s", error, name, error.kind)

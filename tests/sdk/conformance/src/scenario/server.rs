@@ -57,6 +57,7 @@ pub(crate) struct Open {
     pub(crate) deferrals: bool,
     pub(crate) adoptions: bool,
     pub(crate) chains: bool,
+    pub(crate) holders: bool,
     pub(crate) domain: Option<String>,
     pub(crate) nonce: Option<String>,
     pub(crate) secret: String,
@@ -91,6 +92,8 @@ pub(crate) struct Greet {
     pub(crate) adoptions: bool,
     /// Whether the greeting also offers extensions 4 and 10.
     pub(crate) chains: bool,
+    /// Whether the greeting also offers extension 11.
+    pub(crate) holders: bool,
     /// The fencing domain in the default greeting. `none` omits it.
     pub(crate) domain: Option<String>,
     /// Random by default.
@@ -305,6 +308,18 @@ pub(crate) enum Response {
         owner: Owner,
         #[serde(default)]
         key: Key,
+    },
+    Holder {
+        #[serde(default)]
+        owner: Owner,
+        holders: u32,
+        waiters: u32,
+        held: u32,
+        #[serde(default)]
+        state: u8,
+        /// Unknown if it is omitted.
+        since: Option<u32>,
+        name: String,
     },
     Revoked(Number),
     Member {

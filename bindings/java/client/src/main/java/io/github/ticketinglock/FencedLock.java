@@ -42,7 +42,7 @@ public final class FencedLock implements Lock {
     private static final Duration ATTEMPT_TIMEOUT = Duration.ofMillis(500);
 
     static {
-        StrictLocks.register(lock -> ((FencedLock) lock).strict());
+        StrictLocks.register(lock -> ((FencedLock) lock).strict(), lock -> ((FencedLock) lock).lockOrThrow());
     }
 
     private final TicketBroker broker;
@@ -184,6 +184,13 @@ public final class FencedLock implements Lock {
     /** Returns a view whose locks must be unlocked, so that re-entry also fails after the time limit. */
     FencedLock strict() {
         return new FencedLock(broker, key, options, false);
+    }
+
+    private void lockOrThrow() {
+        if (!reenter()) {
+            AcquireOptions single = options.forLock(options.deadline()).withWait(Duration.ZERO);
+            addHold(broker.acquireCall(key, single).join());
+        }
     }
 
     private Call<Optional<Ticket>> attempt(@Nullable Duration deadline) {

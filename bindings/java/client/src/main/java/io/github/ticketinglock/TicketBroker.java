@@ -516,7 +516,7 @@ public final class TicketBroker implements AutoCloseable {
         return context.call(Ticket::readOptional, "skip_if_held", traced(request), client, key, values(options));
     }
 
-    private Call<Ticket> acquireCall(String key, AcquireOptions options) {
+    Call<Ticket> acquireCall(String key, AcquireOptions options) {
         return context.call(Ticket::new, traced("acquire"), client, requireNonNull(key, "key"), values(options));
     }
 

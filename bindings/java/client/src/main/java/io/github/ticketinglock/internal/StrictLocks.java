@@ -1,5 +1,6 @@
 package io.github.ticketinglock.internal;
 
+import java.util.function.Consumer;
 import java.util.function.UnaryOperator;
 
 /**
@@ -8,16 +9,23 @@ import java.util.function.UnaryOperator;
  */
 public final class StrictLocks {
     private static volatile UnaryOperator<Object> converter;
+    private static volatile Consumer<Object> attempter;
 
     private StrictLocks() {}
 
     /** Called by the initializer of {@code FencedLock}, so before any lock exists. */
-    public static void register(UnaryOperator<Object> toStrict) {
+    public static void register(UnaryOperator<Object> toStrict, Consumer<Object> lockOrThrow) {
         converter = toStrict;
+        attempter = lockOrThrow;
     }
 
     /** Returns the strict view of a {@code FencedLock}. */
     public static Object apply(Object lock) {
         return converter.apply(lock);
+    }
+
+    /** Like {@code tryLock()}, but throws {@code TIMEOUT} if the lock is held, because that error names the holder. */
+    public static void lockOrThrow(Object lock) {
+        attempter.accept(lock);
     }
 }

@@ -69,7 +69,7 @@ final class LateFirings implements SchedulingConfigurer, DisposableBean {
     Object run(LockedMethod method, String key, LockedCall call, MethodInvocation invocation) throws Throwable {
         Instant due = TrackingScheduler.currentDueTime();
         if (due != null && !lastHeld.getOrDefault(method, Instant.MIN).isBefore(due)) {
-            return method.skip(key);
+            return method.skip("lock \"" + key + "\": held after this firing was due");
         }
         Instant holdEnd = TrackingScheduler.now().plus(method.hold());
         ownHolds.put(method, new OwnHold(key, Instant.MAX));

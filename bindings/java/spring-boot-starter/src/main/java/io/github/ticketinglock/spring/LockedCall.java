@@ -46,6 +46,7 @@ final class LockedCall implements GuardListener {
 
     private @Nullable TrackedBlock tracked;
     private @Nullable Object[] arguments = {};
+    private String skipReason = "";
     private boolean isGuarded;
     private boolean isProvisional;
     private boolean hasStarted;
@@ -105,7 +106,7 @@ final class LockedCall implements GuardListener {
     private @Nullable Object runLocked(MethodInvocation call) throws Throwable {
         boolean inTransaction = HAS_TRANSACTIONS && TransactionalUnlock.isTransactionOpen();
         if (!(inTransaction ? waiters.await(this::acquire) : acquireWithoutConnection())) {
-            return method.skip(key);
+            return method.skip(skipReason);
         }
         if (inTransaction) {
             TransactionalUnlock.defer(ticket(), LockedCall::recordCommit, this::unlockAfterTransaction);
@@ -146,7 +147,7 @@ final class LockedCall implements GuardListener {
             List<OpenSession> sessions = isReentry ? List.of() : sessions();
             sessions.forEach(OpenSession::connect);
             if (!claim() && !waiters.await(this::acquire)) {
-                return method.skip(key);
+                return method.skip(skipReason);
             }
             protect();
             requireNonNull(tracked).start(ticket());
@@ -221,15 +222,32 @@ final class LockedCall implements GuardListener {
 
     /** Returns false if the call is skipped. */
     private boolean acquire() {
-        if (method.maxWait() == null) {
-            return record(lock.tryLock());
+        if (method.maxWait() == null || method.maxWait().isZero()) {
+            return attempt();
         }
         long left = TimeUnit.NANOSECONDS.convert(method.maxWait()) - (System.nanoTime() - calledAt);
-        if (!(method.maxWait().isZero() ? record(lock.tryLock()) : tryLock(left))) {
+        if (!tryLock(left)) {
             throw new TicketException(
                     Kind.TIMEOUT, "lock \"" + key + "\": not acquired within maxWait " + method.maxWait(), key);
         }
         return true;
+    }
+
+    /** Tries once. Returns false if the call is skipped. */
+    private boolean attempt() {
+        try {
+            StrictLocks.lockOrThrow(lock);
+            return record(true);
+        } catch (TicketException error) {
+            if (error.kind() != Kind.TIMEOUT) {
+                throw error;
+            }
+            if (method.maxWait() != null) {
+                throw new TicketException(Kind.TIMEOUT, error.getMessage() + "; maxWait is 0", key);
+            }
+            skipReason = String.valueOf(error.getMessage());
+            return record(false);
+        }
     }
 
     private boolean tryLock(long nanos) {

@@ -141,8 +141,8 @@ final class LockedMethod {
 
     /** Returns the result of a skipped call. */
     @Nullable
-    Object skip(String key) {
-        LOGGER.log(Level.DEBUG, () -> "call skipped: lock not acquired key=" + key);
+    Object skip(String reason) {
+        LOGGER.log(Level.DEBUG, () -> "call skipped: " + reason);
         return method.getReturnType() == Optional.class ? Optional.empty() : null;
     }
 

@@ -204,7 +204,7 @@ class LockedTest {
             Service service = context.getBean(Service.class);
             try (Ticket held = other.acquire("order:1")) {
                 assertThatThrownBy(() -> service.attempt(() -> service.run(new Order(1), () -> 1)))
-                        .hasMessageContainingAll(held.key(), "maxWait");
+                        .hasMessageContainingAll(held.key(), "held for", "maxWait");
             }
             assertThat(service.attempt(() -> service.attempt(() -> 1))).contains(Optional.of(1));
             assertThat(other.hold("optional", it -> service.attempt(() -> 1)).isEmpty())
