@@ -106,6 +106,84 @@ test('the status page of a server with a client secret', async (t) => {
     await page.locator('#sole-holder').waitFor();
   });
 
+  /** Waits until the page has drawn two further snapshots. */
+  async function twoSnapshots(page) {
+    for (let snapshots = 0; snapshots < 2; snapshots++) {
+      await page.locator('#moment', { hasNotText: await page.locator('#moment').textContent() }).waitFor();
+    }
+  }
+
+  await t.test('repeats a failed search until it succeeds', async (t) => {
+    await acquire('invoice');
+    const page = await select(t, '');
+    for (const [fail, problem] of [[(route) => route.abort(), 'unreachable'], [(route) => route.fulfill({ status: 503 }), '503']]) {
+      await page.route('**/locks?*', fail);
+      await page.fill('#find', 'invo');
+      await page.press('#find', 'Enter');
+      await page.locator('#count', { hasText: problem }).waitFor();
+      await page.unroute('**/locks?*');
+      await page.locator('#count', { hasText: '1 held lock matches' }).waitFor();
+    }
+  });
+
+  await t.test("shows every time by the server's clock", async (t) => {
+    await acquire('clock');
+    const page = await select(t, '');
+    await page.clock.setSystemTime(new Date('2001-02-03T04:05:06Z'));
+    await twoSnapshots(page);
+    await page.fill('#find', 'clock');
+    const texts = [await page.locator('#since', { hasText: 'for' }).textContent(), await page.locator('#held-title', { hasText: 'as of' }).textContent()];
+    await page.evaluate(() => (location.hash = '#lock=never-held'));
+    texts.push(await page.locator('#lock-state', { hasText: 'Not held as of' }).textContent(), await page.locator('#moment').textContent());
+    // A time has a date only if that is not the page's current day.
+    assert.doesNotMatch(texts.join(), /2001/);
+    assert.doesNotMatch(texts.at(-1), /\d{4}/);
+  });
+
+  await t.test('finds a key that starts or ends with whitespace other than a space', async (t) => {
+    const page = await select(t, '');
+    for (const key of ['\u3000wide\u3000', '\ufeffmark\ufeff', '\u00a0fixed', '\ttab']) {
+      const token = await acquire(key);
+      await page.fill('#find', ` ${key} `);
+      await page.locator('#token:visible', { hasText: token }).waitFor();
+    }
+  });
+
+  await t.test('shows a command only for a reason that the server accepts', async (t) => {
+    await acquire('reasoned');
+    const page = await select(t, 'reasoned');
+    await page.click('#force summary');
+    await page.fill('#reason', '理'.repeat(167));
+    await page.locator('#no-reason', { hasText: '500 bytes' }).waitFor();
+    assert.equal(await page.locator('#command').textContent(), '');
+    const longest = `${'理'.repeat(100)}${'x'.repeat(200)}`;
+    await page.fill('#reason', longest);
+    await run('bash', '-c', await page.locator('#command').textContent());
+    await page.locator('#releases tr', { hasText: longest }).waitFor();
+  });
+
+  await t.test('keeps the selected key open after a link to a section', async (t) => {
+    const page = await select(t, 'ledger');
+    await page.locator('#lock-name', { hasText: 'ledger' }).waitFor();
+    for (const link of await page.locator('header a:visible').all()) await link.click();
+    await twoSnapshots(page);
+    assert.ok(await page.locator('#lock').isVisible());
+    await page.click('#close');
+    await page.locator('#lock').waitFor({ state: 'hidden' });
+  });
+
+  await t.test('reports an invalid key, and does not request it again', async (t) => {
+    const page = await select(t, '');
+    const requests = [];
+    page.on('request', (request) => /\/(locks|history)/.test(request.url()) && requests.push(request.url()));
+    for (const key of ['two words', 'k'.repeat(1000)]) {
+      await page.evaluate((key) => (location.hash = `#lock=${key}`), key);
+      await twoSnapshots(page);
+      await page.locator('#lock-state', { hasText: 'Cannot read this lock: invalid key' }).waitFor();
+    }
+    assert.deepEqual(requests, [...new Set(requests)]);
+  });
+
   await t.test('says when a table is incomplete', async (t) => {
     const page = await select(t, 'busy');
     for (let holds = 0; holds < 51; holds++) await cycle('busy');

@@ -7,6 +7,9 @@ const DEBOUNCE_MS = 250;
 /** The number of locks that a snapshot has in each order. */
 const TOP_LOCKS = 8;
 
+/** The server's limit for the reason of a forced release. */
+const MAX_REASON_BYTES = 500;
+
 /** Describes a holder or waiter. */
 function clientLabel({ client, client_name }) {
   if (client === null) return 'unknown client';
@@ -33,6 +36,8 @@ let pendingLock;
 /** The tokens of the displayed grant and of the previous one, if any. */
 let grant = null;
 let grantBefore = null;
+/** A failed search is repeated when the next snapshot arrives. */
+let hasSearchFailed = false;
 /** The requests in flight. A newer request of the same kind aborts the older one. */
 const inFlight = { search: new AbortController(), lock: new AbortController(), history: new AbortController(), events: new AbortController() };
 
@@ -49,7 +54,8 @@ function order() {
   return ORDERS.has(named) ? named : 'queue';
 }
 
-const searchText = () => byId('find').value.trim();
+/** A key cannot contain a space, but it can start or end with other whitespace. */
+const searchText = () => byId('find').value.replace(/^ +| +$/g, '');
 
 /** Marks the current order, and lists the locks in that order. */
 function showOrder() {
@@ -116,15 +122,23 @@ const urlOf = (path) => location.origin + path;
 /** A request that hangs must not leave an outdated result on the page. A scan of many locks can take seconds. */
 const REQUEST_TIMEOUT_MS = 15_000;
 
+/** The last invalid request of each kind. Repeating it would have the same result. */
+const invalid = {};
+
 /** Fetches `path`, and parses a successful response. Returns `null` if a newer request of this kind superseded it. */
 async function fetchLatest(kind, path, parse = JSON.parse, timeoutMs = REQUEST_TIMEOUT_MS) {
   inFlight[kind].abort();
+  if (invalid[kind]?.path === path) return invalid[kind];
   const { signal } = (inFlight[kind] = new AbortController());
   try {
     const response = await fetch(urlOf(path), { signal: AbortSignal.any([signal, AbortSignal.timeout(timeoutMs)]) });
     const text = await response.text();
     if (response.ok) return { found: parse(text) };
-    return { status: response.status, problem: text.trim() || `HTTP status ${response.status}` };
+    const failure = { path, status: response.status, problem: text.trim() || `HTTP status ${response.status}` };
+    // An invalid key has the same status as a free one.
+    if (text.startsWith('invalid key')) failure.status = 400;
+    if ([400, 414, 431].includes(failure.status)) invalid[kind] = failure;
+    return failure;
   } catch (error) {
     return signal.aborted ? null : { status: 0, problem: `the server is unreachable: ${error.message}` };
   }
@@ -133,6 +147,7 @@ async function fetchLatest(kind, path, parse = JSON.parse, timeoutMs = REQUEST_T
 /** Lists the locks whose keys start with the search text. Returns them, or `null` without a new result. */
 async function search() {
   const prefix = searchText();
+  hasSearchFailed = false;
   if (!prefix) {
     inFlight.search.abort();
     setText(byId('count'), '');
@@ -141,12 +156,13 @@ async function search() {
   }
   const response = await fetchLatest('search', `/locks?sort=${order()}&limit=50&prefix=${encodeURIComponent(prefix)}`);
   if (!response) return null;
+  hasSearchFailed = !response.found;
   const { locks, next } = response.found ?? { locks: [] };
   const found = `${next ? 'More than ' : ''}${count(locks.length)} held ${locks.length === 1 ? 'lock matches' : 'locks match'}`;
   setText(byId('count'), response.problem ?? (locks.length ? found : 'No held lock matches'));
   if (response.found && !locks.some((lock) => lock.key === prefix)) byId('count').append('. History of ', lockLink(prefix));
   // The results are not refreshed, because each search scans all locks.
-  drawHeld(`Keys that start with ${visible(prefix)}, as of ${clock(Date.now())}`, locks, response.found ? 'None.' : 'The search failed.');
+  drawHeld(`Keys that start with ${visible(prefix)}, as of ${clock(serverNow())}`, locks, response.found ? 'None.' : 'The search failed.');
   return locks;
 }
 
@@ -192,7 +208,7 @@ async function refreshLock() {
     if (grant) byId('reason').value = '';
     [grant, grantBefore] = [lock.token, grant];
   }
-  const free = `${forcedReleaseNote(grant)}Not held as of ${clock(Date.now())}.`;
+  const free = `${forcedReleaseNote(grant)}Not held as of ${clock(serverNow())}.`;
   const passed = () => (grantBefore ? `${forcedReleaseNote(grantBefore) || 'The holder changed. '}Now held by ${credentialLabel(lock)}.` : '');
   setText(byId('lock-state'), lock ? passed() : response.status === 404 ? free : `Cannot read this lock: ${response.problem}`);
   if (!lock) return;
@@ -202,7 +218,7 @@ async function refreshLock() {
   drawHolders(lock);
   byId('awaited').hidden = lock.holder_waits_for.length === 0;
   fill('awaited', lock.holder_waits_for.map((wait) => ({ key: wait.key, cells: [lockLink(wait.key), duration(wait.waited_seconds)] })), '');
-  setText(byId('since'), `${clock(Date.now() - 1000 * lock.held_seconds)}, for ${duration(lock.held_seconds)}`);
+  setText(byId('since'), `${clock(serverNow() - 1000 * lock.held_seconds)}, for ${duration(lock.held_seconds)}`);
   const condition = lock.finished ? 'at the end of its minimum hold' : 'unless renewed';
   setText(byId('left'), lock.lease_left_seconds === null ? 'grant in progress' : `${leaseLeft(lock)}, ${condition}`);
   setText(byId('waiting'), count(lock.waiters));
@@ -237,9 +253,10 @@ function forcedReleaseNote(token) {
 
 function drawCommand() {
   const reason = byId('reason').value.trim();
-  setText(byId('command'), reason ? releaseCommand({ key: shown, token: grant }, reason) : '');
-  byId('command').parentElement.hidden = byId('copy').hidden = !reason;
-  byId('no-reason').hidden = reason !== '';
+  const isValid = reason !== '' && new TextEncoder().encode(reason).length <= MAX_REASON_BYTES;
+  setText(byId('command'), isValid ? releaseCommand({ key: shown, token: grant }, reason) : '');
+  byId('command').parentElement.hidden = byId('copy').hidden = !isValid;
+  byId('no-reason').hidden = isValid;
   byId('needs-admin-secret').hidden = !last?.has_admin_secret;
   byId('needs-client-secret').hidden = !byId('needs-admin-secret').hidden;
 }

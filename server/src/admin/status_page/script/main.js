@@ -42,6 +42,7 @@ function follow() {
     markReceived();
     const isFirst = !last;
     last = JSON.parse(data);
+    clockOffset = last.at_ms - Date.now();
     draw(last);
     // Until now, the section was empty or hidden.
     if (isFirst) scrollToNamedSection();
@@ -72,7 +73,9 @@ function draw(server) {
   drawServer(server);
   showNotice(...summarize(server));
   drawSectionLinks();
-  if (shown && unseen !== 'elsewhere') refreshLock();
+  if (unseen === 'elsewhere') return;
+  if (shown) refreshLock();
+  if (hasSearchFailed) search();
 }
 
 /** The summary banner: its severity, headline, advice and warnings. */

@@ -31,10 +31,10 @@ function followLocation() {
     if (byId('orders').querySelector('[aria-current]').dataset.sort !== order()) showOrder();
   });
   addEventListener('hashchange', () => {
+    // A link to a section leaves the selected key open.
+    if (targetOf(location)) return;
     showNamedLock();
     if (shown) byId('lock-name').focus();
-    // Closing the lock has moved the sections below it.
-    else scrollToNamedSection();
   });
   showOrder();
   showNamedLock();

@@ -27,10 +27,16 @@ function duration(seconds) {
   return parts.join(' ');
 }
 
+/** How far the server's clock is ahead of the browser's, in milliseconds. */
+let clockOffset = 0;
+
+/** The current time by the server's clock, which all times on the page use. */
+const serverNow = () => Date.now() + clockOffset;
+
 /** The time of day, with the date unless that is today. */
 function clock(millis, options = {}) {
   const time = new Date(millis);
-  const isToday = time.toDateString() === new Date().toDateString();
+  const isToday = time.toDateString() === new Date(serverNow()).toDateString();
   return isToday ? time.toLocaleTimeString([], options) : time.toLocaleString([], options);
 }
 
