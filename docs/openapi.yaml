@@ -30,6 +30,9 @@ info:
     send. A mutation runs to completion even if the caller disconnects, and the server logs its start
     and outcome. At most 256 run at a time; more are rejected with 503.
 
+    **Fencing domain.** Responses to an authenticated caller have the header `ticketing-domain`, including errors,
+    except on `/healthz`, `/readyz` and `/leaderz`. A node that is not an active member omits it.
+
     **Limits.** A request of more than 32 KiB gets 413, 414 or 431. A caller's concurrent requests are queued, and
     get 429 if other callers need their connections. Such a request was not started.
 

@@ -5,6 +5,7 @@ use serde::Deserialize;
 use ticketing_admin_client::{AdminClient, AdminError, DerivedPassword};
 use tokio::task::JoinSet;
 
+use crate::admin::domain::{WRONG_DOMAIN, request_in};
 use crate::args::AdminAddresses;
 use crate::output;
 use crate::output::exit::Exit;
@@ -18,10 +19,9 @@ const NOT_LEADER: u16 = 421;
 pub(crate) type Response<T> = (AdminClient, Result<T, Failure>);
 
 impl AdminAddresses {
-    /// Sends a request to the leader and returns the response body.
-    pub(crate) fn request(&self, method: &str, path: &str) -> Result<String, Failure> {
-        let response = block_on(self.request_leader(method, path))?;
-        Ok(response.1)
+    /// Sends a request to the leader and returns its admin address and the response body.
+    pub(crate) fn request(&self, method: &str, path: &str) -> Result<(AdminClient, String), Failure> {
+        block_on(self.request_leader(method, path))
     }
 
     /// Queries every address concurrently. All addresses are probed first, so that the responses do
@@ -30,15 +30,17 @@ impl AdminAddresses {
         &self,
         path: &str,
     ) -> Result<Vec<Response<T>>, Failure> {
-        let servers = self.clients()?;
+        let (servers, domain) = (self.clients()?, self.expected_domain()?);
         block_on(async {
             let probes = join_all(servers.iter().map(AdminClient::reach)).await;
             let get = async |(server, reachable): (AdminClient, Result<(), AdminError>)| {
                 let response = match reachable {
-                    Ok(()) => server.request("GET", path).await,
+                    Ok(()) => request_in(domain, &server, "GET", path).await,
                     Err(error) => Err(error),
                 };
-                (server, response.map_err(|error| failure(&error)).and_then(|response| read(&response)))
+                let response =
+                    response.map_err(|error| failure(&error)).and_then(|body| read(&server, &body));
+                (server, response)
             };
             Ok(join_all(servers.into_iter().zip(probes).map(get)).await)
         })
@@ -78,13 +80,13 @@ impl AdminAddresses {
         method: &str,
         path: &str,
     ) -> Result<(AdminClient, String), Failure> {
-        let mut problem = None;
+        let (domain, mut problem) = (self.expected_domain()?, None);
         // Try addresses in the order in which their probes complete, so a hung server delays nothing.
         let is_single = self.addresses.len() == 1;
         let probe = |server: AdminClient| async move {
             (if is_single { Ok(()) } else { server.reach().await }, server)
         };
-        let mut unauthorized = None;
+        let mut rejected = None;
         let mut probes = self.clients()?.into_iter().map(probe).collect::<JoinSet<_>>();
         while let Some(probed) = probes.join_next().await {
             let (reachable, server) =
@@ -93,19 +95,17 @@ impl AdminAddresses {
                 problem = problem.or(Some(error));
                 continue;
             }
-            match server.request(method, path).await {
+            match request_in(domain, &server, method, path).await {
                 Ok(response) => return Ok((server, response)),
-                Err(error @ AdminError::Refused { status, .. }) if !matches!(status, NOT_LEADER | 401) => {
-                    return Err(failure(&error));
-                }
-                // During a rotation, the leader can accept a secret that a follower rejects.
-                Err(error @ AdminError::Refused { status: 401, .. }) => unauthorized = Some(error),
+                // The leader may still accept: its secrets differ during a rotation, and a new node has no domain.
+                Err(error @ AdminError::Refused { status: 401 | WRONG_DOMAIN, .. }) => rejected = Some(error),
                 // A redirect to the leader is more useful to report than a connection error.
-                Err(error @ AdminError::Refused { .. }) => problem = Some(error),
+                Err(error @ AdminError::Refused { status: NOT_LEADER, .. }) => problem = Some(error),
+                Err(error @ AdminError::Refused { .. }) => return Err(failure(&error)),
                 Err(error) => problem = problem.or(Some(error)),
             }
         }
-        Err(unauthorized
+        Err(rejected
             .or(problem)
             .as_ref()
             .map_or_else(|| Failure::new(Exit::Usage, "no admin address given"), failure))
@@ -121,9 +121,9 @@ pub(crate) fn block_on<T>(requests: impl Future<Output = Result<T, Failure>>) ->
 }
 
 /// Parses a JSON response.
-pub(crate) fn read<T: for<'a> Deserialize<'a>>(response: &str) -> Result<T, Failure> {
+pub(crate) fn read<T: for<'a> Deserialize<'a>>(server: &AdminClient, response: &str) -> Result<T, Failure> {
     serde_json::from_str(response)
-        .map_err(|error| Failure::new(Exit::Unavailable, format!("invalid response from server: {error}")))
+        .map_err(|error| Failure::new(Exit::Unavailable, format!("{server}: invalid response: {error}")))
 }
 
 /// Converts an error to the exit code of its cause.
@@ -134,6 +134,7 @@ pub(crate) fn failure(error: &AdminError) -> Failure {
             400 => Exit::Usage,
             404 => Exit::NotHeld,
             401 | 403 => Exit::Auth,
+            WRONG_DOMAIN => Exit::WrongDomain,
             NOT_LEADER => Exit::Busy,
             _ => Exit::Unavailable,
         },
@@ -149,6 +150,9 @@ mod tests {
 
     #[test]
     fn invalid_json_is_reported_as_unavailable() {
-        assert!(read::<Value>("<html>").is_err_and(|failure| failure.code == Exit::Unavailable.code()));
+        let server = AdminClient::new(([127, 0, 0, 1], 1).into(), None);
+        assert!(
+            read::<Value>(&server, "<html>").is_err_and(|failure| failure.code == Exit::Unavailable.code())
+        );
     }
 }

@@ -7,7 +7,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use ticketing_admin_client::escape;
 
-use crate::admin::connection::{block_on, read};
+use crate::admin::connection::read;
 use crate::args::{Ls, Release, Show, Sort};
 use crate::output::escaped;
 use crate::output::exit::Exit;
@@ -86,17 +86,18 @@ pub(crate) fn list(args: &Ls, format: Format) -> Result<u8, Failure> {
     if let Some(after) = &args.after {
         path += &format!("&after={}", escape(after));
     }
-    let response = args.admin.request("GET", &path)?;
+    let (server, response) = args.admin.request("GET", &path)?;
     if format == Format::Json {
         return print_result(&response).map(|()| 0);
     }
-    let page: Page = read(&response)?;
+    let page: Page = read(&server, &response)?;
     if page.locks.is_empty() {
-        output::note(match (&args.after, args.prefix.is_empty()) {
+        let result = match (&args.after, args.prefix.is_empty()) {
             (Some(_), _) => "no more locks",
             (None, true) => "no locks are held",
             (None, false) => "no held lock matches the prefix",
-        });
+        };
+        output::note(&format!("{server}: {result}"));
         return Ok(0);
     }
     print_result(&table(&page.locks).to_string())?;
@@ -129,11 +130,11 @@ pub(crate) fn table(locks: &[Lock]) -> Table {
 
 /// Prints a lock's holder and waiters. Returns the exit code.
 pub(crate) fn show(args: &Show, format: Format) -> Result<u8, Failure> {
-    let response = args.admin.request("GET", &path_of(&args.key))?;
+    let (server, response) = args.admin.request("GET", &path_of(&args.key))?;
     if format == Format::Json {
         return print_result(&response).map(|()| 0);
     }
-    let lock: Lock = read(&response)?;
+    let lock: Lock = read(&server, &response)?;
     let mut table = Table::new();
     table.load_style(presets::NOTHING);
     table.add_row(["lock", &escaped(&lock.key)]);
@@ -181,15 +182,17 @@ pub(crate) fn show(args: &Show, format: Format) -> Result<u8, Failure> {
 pub(crate) fn release(args: &Release, format: Format) -> Result<u8, Failure> {
     // clap requires a key with --force.
     let key = args.lock.as_deref().unwrap_or_default();
+    let lock =
+        || args.admin.request("GET", &path_of(key)).and_then(|(server, body)| read::<Lock>(&server, &body));
     let token = match args.token {
         Some(token) => token.to_string(),
-        None => read::<Lock>(&args.admin.request("GET", &path_of(key))?)?.only_token()?,
+        None => lock()?.only_token()?,
     };
     let reason = escape(args.reason.as_deref().unwrap_or_default());
     let path = format!("{}?token={token}&reason={reason}", path_of(key));
-    let (server, _) = block_on(args.admin.request_leader("DELETE", &path))?;
+    let (server, _) = args.admin.request("DELETE", &path)?;
     // The release has succeeded even if the lookup of the next holder fails.
-    let next = match args.admin.request("GET", &path_of(key)).and_then(|response| read::<Lock>(&response)) {
+    let next = match lock() {
         Ok(next) => Ok(Some(next)),
         Err(failure) if failure.code == Exit::NotHeld.code() => Ok(None),
         Err(failure) => Err(failure),
@@ -201,7 +204,7 @@ pub(crate) fn release(args: &Release, format: Format) -> Result<u8, Failure> {
                 Ok(None) => "the lock is now free".to_owned(),
                 Err(failure) => format!("current holder unknown: {}", failure.message()),
             };
-            format!("released {} (token {token}): {next}", escaped(key))
+            format!("released {} (token {token}) on {server}: {next}", escaped(key))
         }
         Format::Json => {
             let mut result = json!({ "released": true, "key": key, "token": token });

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use ticketing_admin_client::AdminClient;
 use tokio::time::{Instant, sleep};
 
 use crate::admin::connection::{block_on, failure, read};
@@ -31,6 +32,7 @@ struct Counters {
 
 /// A sample of one server's counters, status and most contended locks.
 struct Snapshot {
+    server: AdminClient,
     counters: Counters,
     status: Value,
     locks: String,
@@ -76,7 +78,8 @@ async fn take_snapshot(args: &Top, path: &str) -> Result<Snapshot, Failure> {
         response.map_err(|error| failure(&error))
     };
     let counters = Counters::at(server.to_string(), &get("/metrics").await?);
-    Ok(Snapshot { counters, status: read(&get("/status").await?)?, locks })
+    let status = read(&server, &get("/status").await?)?;
+    Ok(Snapshot { server, counters, status, locks })
 }
 
 impl Snapshot {
@@ -85,11 +88,11 @@ impl Snapshot {
         match format {
             Format::Human => print_result(&format!(
                 "{CLEAR}{}",
-                render_text(server, &self.status, rates, &read(&self.locks)?)
+                render_text(server, &self.status, rates, &read(&self.server, &self.locks)?)
             )),
-            Format::Json => {
-                print_result(&render_json(server, &self.status, rates, &read(&self.locks)?).to_string())
-            }
+            Format::Json => print_result(
+                &render_json(server, &self.status, rates, &read(&self.server, &self.locks)?).to_string(),
+            ),
         }
     }
 }

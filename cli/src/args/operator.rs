@@ -29,6 +29,9 @@ pub(crate) struct AdminAddresses {
     #[arg(from_global)]
     pub(crate) secret_file: Option<PathBuf>,
 
+    #[arg(from_global)]
+    pub(crate) expect_domain: Option<String>,
+
     /// CA certificates (PEM) for verifying an `https://` admin address, instead of the system's.
     #[arg(long, value_name = "FILE", env = "TICKETING_ADMIN_TLS_CA")]
     pub(crate) admin_tls_ca: Option<PathBuf>,

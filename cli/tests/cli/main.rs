@@ -9,6 +9,7 @@ mod common;
 mod credentials;
 mod deadline;
 mod descendants;
+mod domain;
 mod election;
 mod exit_codes;
 mod failover;

@@ -28,6 +28,9 @@ use crate::{pinned, tls};
 /// names the operator.
 pub const OPERATOR_HEADER: &str = "ticketing-operator";
 
+/// The response header with the server's fencing domain. Only an authenticated caller receives it.
+pub const DOMAIN_HEADER: &str = "ticketing-domain";
+
 /// The timeout for a request.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -51,6 +54,15 @@ pub enum AdminError {
         /// The error message.
         said: String,
     },
+}
+
+/// A response from a server.
+#[derive(Debug)]
+pub struct Reply {
+    /// The value of [`DOMAIN_HEADER`], which an error can have too.
+    pub domain: Option<String>,
+    /// The body, or the error for a status other than 200.
+    pub body: Result<String, AdminError>,
 }
 
 /// The cause of [`AdminError::Unreachable`].
@@ -152,8 +164,16 @@ impl AdminClient {
     /// the DNS lookup, and follows no redirects.
     ///
     /// # Errors
-    /// [`AdminError`], with a message for the user.
+    /// [`AdminError`], with a message that names this address.
     pub async fn request(&self, method: &str, path: &str) -> Result<String, AdminError> {
+        self.reply(method, path).await?.body
+    }
+
+    /// Like [`Self::request`], and also returns the server's fencing domain.
+    ///
+    /// # Errors
+    /// [`AdminError`] if no server responded, or if authentication failed.
+    pub async fn reply(&self, method: &str, path: &str) -> Result<Reply, AdminError> {
         let mut response = self.send(method, path, REQUEST_TIMEOUT).await?;
         // A request that failed authentication had no effect, so it can be repeated.
         if self.secret.is_none() && requests_password(&response) {
@@ -172,18 +192,22 @@ impl AdminClient {
         let (head, body) = response.into_parts();
         let content_type = head.headers.get(header::CONTENT_TYPE);
         let is_html = content_type.is_some_and(|value| value.as_bytes().starts_with(b"text/html"));
-        let message = match head.status {
-            StatusCode::OK => return Ok(body),
+        let refused = |said| AdminError::Refused { status: head.status.as_u16(), said };
+        let body = match head.status {
+            StatusCode::OK => Ok(body),
             StatusCode::UNAUTHORIZED if self.secret.is_some() => {
-                format!("{self} rejected the secret in --admin-secret-file")
+                return Err(refused(format!("{self} rejected the secret in --admin-secret-file")));
             }
-            StatusCode::UNAUTHORIZED => format!("{self} requires authentication: set --admin-secret-file"),
+            StatusCode::UNAUTHORIZED => {
+                return Err(refused(format!("{self} requires authentication: set --admin-secret-file")));
+            }
             // The API's errors are plain text. A proxy's 404 page must not be reported as "not held".
             status if is_html => return Err(self.not_forwarded(status)),
-            status if body.trim().is_empty() => format!("{self}: HTTP {status}"),
-            _ => body.trim().to_owned(),
+            status if body.trim().is_empty() => Err(refused(format!("{self}: HTTP {status}"))),
+            _ => Err(refused(format!("{self}: {}", body.trim()))),
         };
-        Err(AdminError::Refused { status: head.status.as_u16(), said: message })
+        let domain = head.headers.get(DOMAIN_HEADER).and_then(|value| value.to_str().ok());
+        Ok(Reply { domain: domain.map(str::to_owned), body })
     }
 
     fn not_forwarded(&self, status: StatusCode) -> AdminError {

@@ -13,7 +13,7 @@ mod secret;
 mod text;
 mod tls;
 
-pub use client::{AdminClient, AdminError, OPERATOR_HEADER};
+pub use client::{AdminClient, AdminError, DOMAIN_HEADER, OPERATOR_HEADER, Reply};
 pub use password::{DerivedPassword, PASSWORD_CHALLENGE, derive_password};
 pub use secret::AdminSecret;
 pub use text::{escape, health_text};

@@ -1,12 +1,13 @@
 //! The admin router, with the health, status and metrics endpoints. It has its own listen address.
 
 use axum::extract::{ConnectInfo, State};
-use axum::http::{HeaderMap, StatusCode, header};
-use axum::middleware::{from_fn, from_fn_with_state};
-use axum::response::IntoResponse;
+use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
+use axum::middleware::{from_fn, from_fn_with_state, map_response_with_state};
+use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::{Json, Router};
 use serde_json::{Value, json};
+use ticketing_admin_client::DOMAIN_HEADER;
 use ticketing_cluster::Cluster;
 use tokio::net::TcpListener;
 use tokio::task::spawn_blocking;
@@ -47,6 +48,7 @@ pub(crate) async fn serve(listener: TcpListener, admin: Admin) {
         .route_layer(from_fn(authorize))
         .route_layer(from_fn_with_state(MutationLimit::default(), audit))
         .route_layer(from_fn_with_state(Lanes::new(admin.shared.clone()), queue))
+        .route_layer(map_response_with_state(admin.clone(), add_domain))
         .route_layer(from_fn_with_state(admin.clone(), authenticate));
     let pages = Router::new()
         .route("/healthz", get(healthz))
@@ -58,6 +60,15 @@ pub(crate) async fn serve(listener: TcpListener, admin: Admin) {
         .into_make_service_with_connect_info::<Caller>();
     // `serve` never returns.
     let _ = axum::serve(listener, pages).await;
+}
+
+/// Lets every caller check which service it has reached. A tenant cannot read the domain from `/status`.
+async fn add_domain(State(admin): State<Admin>, mut response: Response) -> Response {
+    let domain = admin.shared.status.borrow().domain;
+    if let Some(value) = domain.and_then(|domain| HeaderValue::try_from(domain.to_string()).ok()) {
+        response.headers_mut().insert(DOMAIN_HEADER, value);
+    }
+    response
 }
 
 async fn healthz() -> &'static str {

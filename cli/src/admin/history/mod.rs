@@ -41,7 +41,10 @@ pub(crate) fn run(args: &History, format: Format) -> Result<u8, Failure> {
             }
         }
         (true, false) => {
-            output::note("no finished holds are recorded for this exact key; --at now shows its holders");
+            let servers = args.admin.addresses.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
+            output::note(&format!(
+                "{servers}: no finished holds are recorded for this exact key; --at now shows its holders"
+            ));
         }
         (false, true) => print_result(&format!("holds {} (time zone {zone})", window.describe()))?,
         (false, false) => {}
