@@ -36,6 +36,32 @@ fn graceful_shutdown_logs_no_error() {
 }
 
 #[test]
+fn an_unreadable_commit_count_is_reported_once_and_does_not_prevent_the_start() {
+    let directory = tempfile::tempdir().unwrap();
+    let (builder, file) =
+        (Server::builder().data_dir(directory.path()), directory.path().join("node/acknowledged"));
+    let start = |expected: bool| {
+        let server = builder.start();
+        let log = server.log();
+        let is_warning = |line: &str| line.contains("WARN") && line.contains(file.to_str().unwrap());
+        assert_eq!(log.lines().any(is_warning), expected, "{log}");
+        server
+    };
+    let server = start(false);
+    let held = Raw::open(server.addr()).take("held", 1, 250);
+    server.kill();
+    let damages: [fn(&mut Vec<u8>); 3] = [Vec::clear, |bytes| bytes.truncate(5), |bytes| bytes[0] ^= 1];
+    for damage in damages {
+        let mut bytes = fs::read(&file).unwrap();
+        damage(&mut bytes);
+        fs::write(&file, bytes).unwrap();
+        start(true).kill();
+    }
+    let server = start(false);
+    Raw::open(server.addr()).release_held("held", held);
+}
+
+#[test]
 fn data_directory_preserves_grants_and_releases() {
     let directory = tempfile::tempdir().unwrap();
     let builder = Server::builder().data_dir(directory.path());

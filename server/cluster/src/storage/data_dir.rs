@@ -128,13 +128,19 @@ impl DataDir {
         }
         let checkpoint = Checkpoint::open(&path)?;
         let mark_path = node.join(watermark::FILE);
-        if checkpoint.has_wal()? && !mark_path.try_exists().map_err(DataDirError::io(&mark_path, "read"))? {
+        let has_wal = checkpoint.has_wal()?;
+        if has_wal && !mark_path.try_exists().map_err(DataDirError::io(&mark_path, "read"))? {
             let problem = "the file is missing, so the WAL cannot be checked for completeness (if no other \
                            file was lost, create it as an empty file)";
             return Err(DataDirError::damaged(&mark_path, "the commit count", problem));
         }
         let mark = Watermark::open(&mark_path).map_err(DataDirError::io(&mark_path, "open"))?;
         let (watermark, acknowledged) = mark;
+        // Not an error, because a power loss can tear the file.
+        if has_wal && acknowledged.is_none() {
+            let path = mark_path.display();
+            warn!(%path, "commit count is empty or corrupt, so lost commits in the WAL cannot be detected");
+        }
         // The previous process may have renamed a snapshot or the node, and not synced that.
         for directory in [&node, &self.directory] {
             sync(directory).map_err(DataDirError::io(directory, "sync"))?;
