@@ -23,7 +23,7 @@ static void limit(char **address)
     FILE *secret = tmpfile();
     char path[32];
     int last = -1, status;
-    CHECK(secret && fputs("secret", secret) >= 0 && fflush(secret) == 0);
+    CHECK(secret && fputs("k3Jt9xQ2mZ7wP4vL", secret) >= 0 && fflush(secret) == 0);
     sprintf(path, "/proc/self/fd/%d", fileno(secret));
     options.addresses = (const char *const *)address;
     options.address_count = 1;

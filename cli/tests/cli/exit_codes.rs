@@ -164,7 +164,7 @@ fn release_unconfirmed() {
 
 #[test]
 fn auth() {
-    let server = Server::builder().env("TICKETING_CLIENT_SECRET", "a shared secret of the tests").start();
+    let server = Server::builder().env("TICKETING_CLIENT_SECRET", "a-shared-s3cret-of-the-tests").start();
     expect(|| ticketing(&server), &["acquire", "k"], 110, "auth");
     let wrong = || {
         let mut command = ticketing(&server);
@@ -175,28 +175,41 @@ fn auth() {
 
     // A secret pasted from a web page, with an invisible character.
     let mut command = ticketing(&server);
-    command.env("TICKETING_CLIENT_SECRET", "a shared\u{200b} secret of the tests");
+    command.env("TICKETING_CLIENT_SECRET", "a-shared\u{200b}-s3cret-of-the-tests");
     let run = command.run_with(["hold", "k", "--", "true"]).expect(110);
     assert!(run.stderr.contains("invisible character at position 9: U+200B"), "{run:?}");
     assert!(!run.stderr.contains("shared"), "{run:?}");
 
     // The correct secret works from the environment and from a file. The file takes precedence.
     let mut command = ticketing(&server);
-    command.env("TICKETING_CLIENT_SECRET", "a shared secret of the tests");
+    command.env("TICKETING_CLIENT_SECRET", "a-shared-s3cret-of-the-tests");
     command.run_with(["hold", "k", "--", "true"]).expect(0);
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("token");
     for content in [
-        "a shared secret of the tests",
-        "a shared secret of the tests\n",
-        "a shared secret of the tests\r\nnext\n",
-        "\u{feff}# for the tests\r\na shared secret of the tests \r\n",
+        "a-shared-s3cret-of-the-tests",
+        "a-shared-s3cret-of-the-tests\n",
+        "a-shared-s3cret-of-the-tests\r\nwP4vLk3Jt9xQ2mZ7\n",
+        "\u{feff}# for the tests\r\na-shared-s3cret-of-the-tests \r\n",
     ] {
         fs::write(&file, content).unwrap();
         let mut command = wrong();
         command.arg("--secret-file").arg(&file);
         let run = command.run_with(["-vv", "hold", "k", "--", "true"]).expect(0);
-        assert!(!run.stderr.contains("secret"), "{run:?}");
+        assert!(!run.stderr.contains("secret") && !run.stderr.contains("s3cret"), "{run:?}");
+    }
+
+    // A client uses only the first line, but rejects every file that a server rejects.
+    for line in ["[ticketing-production]", "#8f3a9c01d2e4b567", "hunter2", "${THE_NEXT_SECRET}"] {
+        fs::write(&file, format!("a-shared-s3cret-of-the-tests\n{line}\n")).unwrap();
+        for (flag, args) in
+            [("--secret-file", "ping"), ("--secret-file", "admin-password"), ("--admin-secret-file", "ls")]
+        {
+            let mut command = ticketing(&server);
+            command.env("TICKETING_ADMIN", server.addr().to_string()).args([args, flag]).arg(&file);
+            let run = command.run().expect(64);
+            assert!(run.stderr.contains("token: line 2 ") && !run.stderr.contains(line), "{run:?}");
+        }
     }
 }
 

@@ -31,20 +31,24 @@ fn client(server: &Scripted, file: impl AsRef<Path>) -> TicketBroker {
 async fn a_secret_file_is_reread_and_a_damaged_one_falls_back() {
     let (server, directory) = (Scripted::listen(), Authority::new());
     let file = directory.root_file().with_file_name("secret");
-    fs::write(&file, "\u{feff}old secret\r\nsecond\r\n").unwrap();
+    fs::write(&file, "\u{feff}the-old-s3cret-of-a-test\r\nwP4vLk3Jt9xQ2mZ7\r\n").unwrap();
     let _broker = client(&server, &file);
-    assert!(authenticates(&server, "old secret").await);
-    let utf16: Vec<u8> = "\u{feff}new secret\r\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
+    assert!(authenticates(&server, "the-old-s3cret-of-a-test").await);
+    let utf16: Vec<u8> =
+        "\u{feff}the-new-s3cret-of-a-test\r\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
     fs::write(&file, utf16).unwrap();
-    assert!(authenticates(&server, "new secret").await);
+    assert!(authenticates(&server, "the-new-s3cret-of-a-test").await);
     fs::remove_file(&file).unwrap();
-    assert!(authenticates(&server, "new secret").await);
+    assert!(authenticates(&server, "the-new-s3cret-of-a-test").await);
     fs::write(&file, "").unwrap();
-    assert!(authenticates(&server, "new secret").await);
-    fs::write(&file, "third sec").unwrap();
-    assert!(!authenticates(&server, "new secret").await && authenticates(&server, "new secret").await);
-    fs::write(&file, "third secret").unwrap();
-    assert!(authenticates(&server, "third secret").await);
+    assert!(authenticates(&server, "the-new-s3cret-of-a-test").await);
+    fs::write(&file, "the-third-s3cret-of").unwrap();
+    assert!(
+        !authenticates(&server, "the-new-s3cret-of-a-test").await
+            && authenticates(&server, "the-new-s3cret-of-a-test").await
+    );
+    fs::write(&file, "the-third-s3cret-of-a-test").unwrap();
+    assert!(authenticates(&server, "the-third-s3cret-of-a-test").await);
 }
 
 #[cfg(unix)]
@@ -53,11 +57,13 @@ async fn a_descriptor_is_read_only_once() {
     use std::os::fd::AsRawFd as _;
     let (server, directory) = (Scripted::listen(), Authority::new());
     let file = directory.root_file().with_file_name("secret");
-    fs::write(&file, "secret").unwrap();
+    fs::write(&file, "k3Jt9xQ2mZ7wP4vL").unwrap();
     let open = fs::File::open(&file).unwrap();
     let _broker = client(&server, format!("/dev/fd/{}", open.as_raw_fd()));
-    fs::write(&file, "other data").unwrap();
-    assert!(authenticates(&server, "secret").await && authenticates(&server, "secret").await);
+    fs::write(&file, "other data of many bytes").unwrap();
+    assert!(
+        authenticates(&server, "k3Jt9xQ2mZ7wP4vL").await && authenticates(&server, "k3Jt9xQ2mZ7wP4vL").await
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -101,7 +107,11 @@ async fn a_ca_file_is_reread_and_a_damaged_one_falls_back() {
 #[tokio::test(start_paused = true)]
 async fn a_rejected_secret_is_the_reason_of_a_loss_although_another_node_is_down() {
     let server = Scripted::listen();
-    let broker = builder().addresses([&server.address, UNREACHABLE]).secret("old secret").build().unwrap();
+    let broker = builder()
+        .addresses([&server.address, UNREACHABLE])
+        .secret("the-old-s3cret-of-a-test")
+        .build()
+        .unwrap();
     let mut peer = server.accept(&Intro::with_renewals(&server.address)).await;
     let acquire = tokio::spawn(broker.acquire("k", secs(5), secs(3)));
     let owner = peer.next_acquire().await;
@@ -109,7 +119,7 @@ async fn a_rejected_secret_is_the_reason_of_a_loss_although_another_node_is_down
     let ticket = acquire.await.unwrap().unwrap();
     let kept = ticket.keep(secs(3600)).unwrap();
     drop(peer);
-    tokio::spawn(async move { while !authenticates(&server, "new secret").await {} });
+    tokio::spawn(async move { while !authenticates(&server, "the-new-s3cret-of-a-test").await {} });
     assert!(timed(kept.lost()).await.0);
     assert_eq!(kept.loss_reason(), Some(LossReason::CredentialRejected));
 }

@@ -1,6 +1,6 @@
 //! Detects a secret that is probably something else.
 //!
-//! A server rejects one that others can guess. It only warns of the rest, which may be a passphrase in use.
+//! One that others can guess is an error. One with quotes or a label only causes a warning, because it may be in use.
 
 use std::fmt;
 use std::path::Path;
@@ -14,14 +14,15 @@ const PLACEHOLDER: &str =
 const PATH: &str = "is a path, or has the form of one, so anyone can guess it: pass a path in the setting for a \
                     secret file, and generate a secret with `openssl rand -hex 32`";
 
+const TITLE: &str = "looks like a title or a note, and is not the only secret: start a comment with # and a space, \
+                     and generate a secret with `openssl rand -hex 32`";
+
 /// The reason to doubt a secret. It reveals no part of the secret.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Doubt {
     /// The 1-based position among the secrets, or `None` if there is only one.
     position: Option<usize>,
     cause: &'static str,
-    /// Whether a server must reject the secret.
-    pub is_error: bool,
 }
 
 impl fmt::Display for Doubt {
@@ -33,67 +34,52 @@ impl fmt::Display for Doubt {
     }
 }
 
-/// Returns the first error in the result of [`secrets`](crate::secrets), or else the first other doubt.
+/// Returns the first doubt about the result of [`secrets`](crate::secrets).
 ///
 /// ```
-/// let secrets = ticketing_inputs::secrets(b"Production client secret\nk3Jt9xQ2mZ7wP4vL\n").unwrap();
-/// assert!(ticketing_inputs::doubt(&secrets).unwrap().to_string().starts_with("secret 1 has spaces"));
+/// let secrets = ticketing_inputs::secrets(b"'k3Jt9xQ2mZ7wP4vL'\n").unwrap();
+/// assert!(ticketing_inputs::doubt(&secrets).unwrap().to_string().starts_with("the secret includes its quotes"));
 /// ```
 #[must_use]
 pub fn doubt(secrets: &[Vec<u8>]) -> Option<Doubt> {
-    let is_one_of_several = secrets.len() > 1;
-    let doubts = secrets.iter().zip(1..).filter_map(|(secret, position)| {
-        // Raw random bytes are no text.
-        let is_text = !secret.iter().any(|byte| byte.is_ascii_control() && *byte != b'\t');
-        let line = is_text.then(|| String::from_utf8_lossy(secret))?;
-        let error = error(&line, is_one_of_several);
-        let cause = if let Some(error) = error {
-            error
-        } else if QUOTES.iter().any(|&(open, close)| line.starts_with(open) && line.ends_with(close)) {
+    secrets.iter().zip(1..).find_map(|(secret, position)| {
+        let line = String::from_utf8_lossy(secret);
+        let cause = if QUOTES.iter().any(|&(open, close)| line.starts_with(open) && line.ends_with(close)) {
             "includes its quotes, so a copy without them is rejected: remove them everywhere"
         } else if has_label(&line) {
             "includes a name, as in NAME=value, so a copy without it is rejected: remove it everywhere"
-        } else if is_one_of_several && is_prose(&line) {
-            "looks like a title or a note, and anyone who types it is accepted: start a comment with # and a space"
         } else if without_comment(&line) != line {
             "includes a trailing comment, so a copy without it is rejected: remove it everywhere"
         } else {
             return None;
         };
-        Some(Doubt { position: is_one_of_several.then_some(position), cause, is_error: error.is_some() })
-    });
-    doubts.min_by_key(|doubt| !doubt.is_error)
-}
-
-/// Returns the first placeholder or path among the [lines](crate::uncommented_lines) of a text that is a secret as a
-/// whole. Unlike in [`doubt`], a line need not be a secret of its own.
-#[must_use]
-pub fn guessable_line(lines: &[String]) -> Option<Doubt> {
-    lines.iter().zip(1..).find_map(|(line, position)| {
-        // The short last line of wrapped base64 often resembles a path.
-        let path = || (line.len() >= MIN_SECRET_BYTES && is_path(line)).then_some(PATH);
-        let cause = is_placeholder(line).then_some(PLACEHOLDER).or_else(path)?;
-        Some(Doubt { position: (lines.len() > 1).then_some(position), cause, is_error: true })
+        Some(Doubt { position: (secrets.len() > 1).then_some(position), cause })
     })
 }
 
-fn error(line: &str, is_one_of_several: bool) -> Option<&'static str> {
-    if is_placeholder(line) {
-        Some(PLACEHOLDER)
-    } else if is_path(line) {
-        Some(PATH)
-    } else if is_one_of_several && line.contains(char::is_whitespace) {
-        Some(
-            "has spaces, like a title or a note, and is not the only secret: start a comment with # and a space",
-        )
-    } else {
+/// Returns why others can guess a line. Words are a passphrase if they are the only secret, and otherwise a title.
+pub(crate) fn guessable(line: &str, is_one_of_several: bool) -> Option<&'static str> {
+    if is_encoded(line) {
         None
+    } else if is_placeholder(line) {
+        Some(PLACEHOLDER)
+    // The file need not exist, because a path is just as easy to guess when its volume is not mounted.
+    } else if Path::new(unquote(line)).exists() || has_path_form(unquote(without_comment(line))) {
+        Some(PATH)
+    } else {
+        (is_one_of_several && is_prose(line)).then_some(TITLE)
     }
 }
 
-/// The file need not exist, because a path is just as easy to guess when its volume is not mounted.
-fn is_path(line: &str) -> bool {
-    Path::new(unquote(line)).exists() || has_path_form(unquote(without_comment(line)))
+/// Whether the text has the form of random bytes in hexadecimal or base64. The other checks must skip it, because
+/// random letters can resemble words.
+fn is_encoded(text: &str) -> bool {
+    let digits = text.trim_end_matches('=');
+    let is_base64 = digits.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"+/".contains(&byte));
+    let is_padded = digits != text && text.len().is_multiple_of(4);
+    let is_long = text.len() >= 2 * MIN_SECRET_BYTES && !has_path_form(text);
+    text.len() >= MIN_SECRET_BYTES
+        && (text.bytes().all(|byte| byte.is_ascii_hexdigit()) || is_base64 && (is_padded || is_long))
 }
 
 /// A slash proves little, because base64 has slashes too. But base64 has none of the other punctuation of file
@@ -162,16 +148,20 @@ fn is_prose(line: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::secrets;
 
     const RANDOM: &str = "k3Jt9xQ2mZ7wP4vL";
 
+    /// The error or the warning.
     fn message(lines: &[&str]) -> Option<String> {
-        doubt(&lines.iter().map(|line| line.as_bytes().to_vec()).collect::<Vec<_>>()).map(|it| it.to_string())
+        match secrets(lines.join("\n").as_bytes()) {
+            Ok(secrets) => doubt(&secrets).map(|doubt| doubt.to_string()),
+            Err(error) => Some(error.to_string()),
+        }
     }
 
     fn is_error(lines: &[&str]) -> bool {
-        doubt(&lines.iter().map(|line| line.as_bytes().to_vec()).collect::<Vec<_>>())
-            .is_some_and(|it| it.is_error)
+        secrets(lines.join("\n").as_bytes()).is_err()
     }
 
     #[test]
@@ -203,7 +193,7 @@ mod tests {
         ] {
             for line in [path.to_owned(), format!("'{path}'")] {
                 assert!(is_error(&[&line]) && is_error(&[RANDOM, &line]), "{line}");
-                assert!(message(&[&line]).unwrap().starts_with("the secret is a path"), "{line}");
+                assert_eq!(guessable(&line, false), Some(PATH), "{line}");
             }
         }
         assert!(is_error(&["secrets/client-secret # mounted"]));
@@ -234,12 +224,21 @@ mod tests {
         fn hexadecimal_and_base64_secrets_always_pass(
             line in "/?[0-9a-f]{32,64}|/?[A-Za-z0-9+/]{22,86}={0,2}|[A-Za-z0-9_-]{22,86}"
         ) {
-            proptest::prop_assert!(!is_error(&[&line]) && !is_error(&[RANDOM, &line]));
+            proptest::prop_assert!(!is_error(&[&line]));
+        }
+
+        /// The alphabets favor what resembles a word, a path or a placeholder.
+        #[test]
+        fn generated_secrets_pass_during_a_rotation_whatever_their_letters(
+            line in "[a-f]{16,64}|[0-9a-f]{64}|/[a-z/]{21}==|[a-z/+]{43}=|changeme[a-z]{35}=|[a-z]{48}|[a-z]{31}[+][a-z/]{32}"
+        ) {
+            proptest::prop_assert_eq!(message(&[RANDOM, &line]), None);
+            proptest::prop_assert_eq!(message(&[&line]), None);
         }
     }
 
     #[test]
-    fn a_title_or_note_is_reported_only_next_to_another_secret() {
+    fn a_title_or_note_is_an_error_only_next_to_another_secret() {
         for note in [
             "Production client secret",
             "rotated at the end of March",
@@ -247,14 +246,17 @@ mod tests {
             "ProductionClientSecret",
             "[production-clients]",
             "TICKETING_CLIENT_SECRET",
+            "TICKETING_CLIENT_SECRET=",
+            "ticketing_client_secret:",
+            "production-client-secret",
             "====================",
             "Schlüssel für den Laden",
             "k3Jt9xQ2mZ7wP4vL (the old one)",
         ] {
-            for (lines, start) in [([note, RANDOM], "secret 1 "), ([RANDOM, note], "secret 2 ")] {
+            for (lines, start) in [([note, RANDOM], "line 1 "), ([RANDOM, note], "line 2 ")] {
                 let message = message(&lines).unwrap();
                 assert!(message.starts_with(start) && message.contains("like a title"), "{note}");
-                assert_eq!(is_error(&lines), note.contains(' '), "{note}");
+                assert!(is_error(&lines) && !message.contains(note), "{note}");
             }
             assert_eq!(message(&[note]), None, "a passphrase");
         }

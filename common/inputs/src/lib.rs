@@ -33,11 +33,11 @@ pub use admin_url::AdminUrl;
 #[cfg(feature = "arguments")]
 pub use arguments::{arguments, unquoted_variables};
 pub use credential_file::{SECRET_BYTES, read_credential, read_secret_file};
-pub use doubt::{Doubt, doubt, guessable_line};
+pub use doubt::{Doubt, doubt};
 pub use env_file::{path_defect, unquote};
 pub use invisible::{Invisible, escape_invisible, invisible, is_invisible};
 pub use pem::{BadPem, Item, certificates, private_key};
-pub use secrets::{BadSecrets, MIN_SECRET_BYTES, secrets, uncommented_lines};
+pub use secrets::{BadSecrets, MAX_SECRETS, MIN_SECRET_BYTES, secrets};
 pub use text::{NotText, text};
 pub use tls_errors::{describe_handshake_error, describe_tls_error, unsupported_certificate};
 pub use variables::{

@@ -1,76 +1,83 @@
-//! Parses client and peer secrets.
+//! The parser of every secret file and variable, for servers and clients.
 
-use crate::env_file::without_comment;
+use crate::doubt::guessable;
 use crate::text::{NotText, credential_text};
 
-/// The minimum length of a secret that a server accepts. A shorter one could be guessed.
+/// The minimum length of a secret. A shorter one could be guessed.
 pub const MIN_SECRET_BYTES: usize = 16;
 
-/// Why the input yields no secret.
+/// Two secrets are valid during a rotation.
+pub const MAX_SECRETS: usize = 2;
+
+/// `base64` wraps its output after 76 characters.
+const WRAPPED: &str = "each line is one secret: join a wrapped one, and start a comment with # and a space";
+
+/// Why the input is rejected. It reveals no part of a secret. Lines are numbered from 1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadSecrets {
     /// The input is empty or has only comments.
-    #[error("no secret found: provide one line of at least {MIN_SECRET_BYTES} bytes from a random source")]
+    #[error(
+        "no secret found: write a line of at least {MIN_SECRET_BYTES} random bytes (lines that start with # are comments)"
+    )]
     None,
     /// This line could be either a comment or a secret.
     #[error(
-        "line {0} could be either a secret or a comment: start a comment with # and a space; in a multi-line \
-         file, start a secret with a letter or digit"
+        "line {0} could be either a secret or a comment: start a comment with # and a space, and a secret with a \
+         letter or digit"
     )]
     Doubtful(usize),
+    /// This line is short enough to be guessed.
+    #[error("line {0} is too short: a secret needs at least {MIN_SECRET_BYTES} random bytes ({WRAPPED})")]
+    TooShort(usize),
+    /// This line is one secret more than a rotation needs.
+    #[error("line {0} is a third secret: a rotation needs only the old and the new one ({WRAPPED})")]
+    TooMany(usize),
+    /// This line is a placeholder, a path or a title, as the text explains.
+    #[error("line {0} {1}")]
+    Guessable(usize, &'static str),
     /// The text encoding is not supported.
     #[error(transparent)]
     NotText(#[from] NotText),
 }
 
-/// Parses the secrets in a file or environment variable; there is at least one. During rotation
-/// there are several, one per line.
+/// Parses the secrets in a file or environment variable: one, or two during a rotation, each on its own line.
 ///
 /// The encoding, line endings and surrounding whitespace are not part of a secret. Empty lines and
 /// comments are skipped. A comment is a line that starts with `#` and either contains whitespace or
-/// is too short to be a secret. A secret may start with `#` only if it is the only line. Other
-/// comment styles, such as `; the shop's`, are not recognized and are an error in a multi-line
-/// file.
+/// is too short to be a secret. Any other line that resembles a comment, such as `; the shop's`, is an error.
 ///
 /// ```
-/// let both = ticketing_inputs::secrets(b"the old one, with blanks \n\nthe-new-one\n").unwrap();
-/// assert_eq!(both, [&b"the old one, with blanks"[..], b"the-new-one"]);
+/// let both = ticketing_inputs::secrets(b"k3Jt9xQ2mZ7wP4vL \n\n# since May\nwP4vLk3Jt9xQ2mZ7\n").unwrap();
+/// assert_eq!(both, [b"k3Jt9xQ2mZ7wP4vL", b"wP4vLk3Jt9xQ2mZ7"]);
 /// ```
 ///
 /// # Errors
-/// [`BadSecrets`] describes the problem and how to fix it.
+/// [`BadSecrets`] names the first invalid line and how to fix it.
 pub fn secrets(bytes: &[u8]) -> Result<Vec<Vec<u8>>, BadSecrets> {
     let text = credential_text(bytes)?;
-    let lines = text.lines().map(str::trim).zip(1..).filter(|(line, _)| !line.is_empty());
-    let lines = lines.filter(|(line, _)| !is_comment(line)).collect::<Vec<_>>();
-    let is_single_line = text.lines().filter(|line| !line.trim().is_empty()).count() == 1;
-    match lines.iter().find(|(line, _)| may_be_comment(line)) {
-        Some(&(_, number)) if !is_single_line => Err(BadSecrets::Doubtful(number)),
-        _ if lines.is_empty() => Err(BadSecrets::None),
-        _ => Ok(lines.into_iter().map(|(line, _)| line.into()).collect()),
+    let lines = text.lines().map(str::trim).zip(1..);
+    let lines = lines.filter(|(line, _)| !line.is_empty() && !is_comment(line)).collect::<Vec<_>>();
+    // First, because such a line would make the other lines count as several secrets.
+    if let Some(&(_, number)) =
+        lines.iter().find(|(line, _)| line.starts_with('#') || is_foreign_comment(line))
+    {
+        return Err(BadSecrets::Doubtful(number));
     }
-}
-
-/// Returns the lines of a text without anything that may be a comment, and without surrounding whitespace.
-/// Only these make a text hard to guess that is used as one secret.
-///
-/// ```
-/// let lines = ticketing_inputs::uncommented_lines(b"; the cluster\nk3Jt9xQ2 # part 1\nmZ7wP4vL\n").unwrap();
-/// assert_eq!(lines, ["k3Jt9xQ2", "mZ7wP4vL"]);
-/// ```
-///
-/// # Errors
-/// [`NotText`] if the encoding is not supported.
-pub fn uncommented_lines(bytes: &[u8]) -> Result<Vec<String>, NotText> {
-    let text = credential_text(bytes)?;
-    let lines = text.lines().map(str::trim).filter(|line| !line.is_empty()).collect::<Vec<_>>();
-    let is_skipped = if lines.len() == 1 { is_comment } else { may_be_comment };
-    let lines = lines.into_iter().filter(|line| !is_skipped(line));
-    Ok(lines.map(|line| without_comment(line).trim_end().to_owned()).collect())
-}
-
-fn may_be_comment(line: &str) -> bool {
-    line.starts_with('#') || is_foreign_comment(line)
+    for (index, &(line, number)) in lines.iter().enumerate() {
+        if line.len() < MIN_SECRET_BYTES {
+            return Err(BadSecrets::TooShort(number));
+        }
+        if let Some(cause) = guessable(line, lines.len() > 1) {
+            return Err(BadSecrets::Guessable(number, cause));
+        }
+        if index == MAX_SECRETS {
+            return Err(BadSecrets::TooMany(number));
+        }
+    }
+    if lines.is_empty() {
+        return Err(BadSecrets::None);
+    }
+    Ok(lines.into_iter().map(|(line, _)| line.into()).collect())
 }
 
 fn is_comment(line: &str) -> bool {
@@ -91,7 +98,7 @@ mod tests {
     use super::*;
     use crate::text::tests::utf16;
 
-    const OLD: &str = "an old secret";
+    const OLD: &str = "k3Jt9xQ2mZ7wP4vL";
     const NEW: &str = "8f3a9c01d2e4b567";
 
     #[test]
@@ -121,8 +128,12 @@ mod tests {
     #[test]
     fn possible_secret_is_not_treated_as_a_comment() {
         let hidden = format!("#{NEW}");
-        assert_eq!(secrets(hidden.as_bytes()).unwrap(), [hidden.as_bytes()]);
-        for (file, line) in [(format!("{NEW}\n{hidden}\n"), 2), (format!("{hidden}\n# a comment"), 1)] {
+        for (file, line) in [
+            (format!("{NEW}\n{hidden}\n"), 2),
+            (format!("{hidden}\n# a comment"), 1),
+            (format!("{hidden}\n{OLD}"), 1),
+            (hidden.clone(), 1),
+        ] {
             assert_eq!(secrets(file.as_bytes()), Err(BadSecrets::Doubtful(line)), "{file}");
         }
     }
@@ -134,7 +145,7 @@ mod tests {
         {
             let file = format!("{comment}\r\n{NEW}\r\n");
             assert_eq!(secrets(file.as_bytes()), Err(BadSecrets::Doubtful(1)), "{file}");
-            assert_eq!(secrets(comment.as_bytes()).unwrap(), [comment.as_bytes()], "the only line");
+            assert_eq!(secrets(comment.as_bytes()), Err(BadSecrets::Doubtful(1)), "the only line");
         }
         let file = format!(";{NEW}\n{OLD}");
         assert_eq!(secrets(file.as_bytes()).unwrap().len(), 2, "not a comment without whitespace");
@@ -146,6 +157,17 @@ mod tests {
             [&b""[..], b"\n \r\n", b"\xef\xbb\xbf", b"# put the secret of the shop here\n", b"#short\n"]
         {
             assert_eq!(secrets(file), Err(BadSecrets::None), "{file:x?}");
+        }
+    }
+
+    #[test]
+    fn every_line_is_checked_and_the_error_has_its_number() {
+        for (file, expected) in [
+            (format!("# a comment\n\n{OLD}\nfifteen bytes..\n"), BadSecrets::TooShort(4)),
+            (format!("{OLD}{NEW}\nk3/t\n"), BadSecrets::TooShort(2)),
+            (format!("{OLD}\n# a comment\n{NEW}\n{OLD}\n"), BadSecrets::TooMany(4)),
+        ] {
+            assert_eq!(secrets(file.as_bytes()), Err(expected), "{file}");
         }
     }
 
@@ -170,7 +192,7 @@ mod tests {
     proptest! {
         /// Lines that need no normalization are returned unchanged.
         #[test]
-        fn plain_lines_are_returned_unchanged(lines in prop::collection::vec("[!a-zA-Q0-9~][ -~]{0,40}[!-~]", 1..4)) {
+        fn plain_lines_are_returned_unchanged(lines in prop::collection::vec("[!a-zA-Q0-9~][!-~]{14,40}[!?@]", 1..3)) {
             let expected = lines.iter().map(|line| line.as_bytes().to_vec()).collect::<Vec<_>>();
             prop_assert_eq!(secrets(lines.join("\n").as_bytes()).unwrap(), expected);
         }

@@ -85,7 +85,7 @@ pub use pair::{CertifiedPair, PairError};
 pub use peer::{Peer, PendingCall};
 pub use refusal::Refusal;
 pub use resolver::{Endpoint, Resolver};
-pub use secret::{BadPeerSecret, Secret, Tagger};
+pub use secret::{Secret, Tagger};
 pub use serve::serve;
 pub use service::{Call, Handler, Reply, Service};
 pub use tls::{PeerCertificates, PeerTls, PeerTlsError, PeerTlsFiles};

@@ -5,13 +5,8 @@ use std::sync::Arc;
 
 use hmac::{Hmac, KeyInit as _, Mac as _};
 use sha2::Sha256;
-use ticketing_inputs::{
-    Doubt, Invisible, MIN_SECRET_BYTES, NotText, doubt, guessable_line, invisible, secrets, uncommented_lines,
-};
+use ticketing_inputs::{BadSecrets, Doubt, Invisible, doubt, invisible, secrets};
 use tokio::sync::watch;
-
-/// Two secrets are valid during a rotation.
-const MAX_SECRETS: usize = 2;
 
 /// The size of a proof in bytes.
 pub(crate) const PROOF: usize = 32;
@@ -21,9 +16,9 @@ pub(crate) const PROOF: usize = 32;
 /// During a rotation, a node has two secrets and accepts either.
 ///
 /// ```
-/// use ticketing_peer::{BadPeerSecret, Secret};
+/// use ticketing_peer::Secret;
 /// assert!(Secret::new(b"sixteen bytes or more, from a random source").is_ok());
-/// assert_eq!(Secret::new(b"guess me").unwrap_err(), BadPeerSecret::TooShort(8));
+/// assert!(Secret::new(b"guess me").is_err());
 /// ```
 #[derive(Clone)]
 pub struct Secret {
@@ -51,19 +46,6 @@ impl Tagger {
     }
 }
 
-/// The reason why a peer secret is rejected.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum BadPeerSecret {
-    /// The secret has only this many bytes, so it could be guessed.
-    #[error(
-        "the peer secret has {0} bytes; it needs at least {MIN_SECRET_BYTES} random bytes, not counting comments"
-    )]
-    TooShort(usize),
-    /// The text encoding is not supported.
-    #[error(transparent)]
-    NotText(NotText),
-}
-
 /// The side that produces a proof. Each side has its own label, which prevents reflection attacks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Role {
@@ -81,43 +63,17 @@ impl Role {
 }
 
 impl Secret {
-    /// Parses a secret: one line, or two during a rotation. [`ticketing_inputs::secrets`] describes
-    /// which parts of the text are ignored.
+    /// Parses the contents of a file or variable: one line, or two during a rotation.
     ///
     /// # Errors
-    /// [`BadPeerSecret`] below 16 bytes without the comments, or if the bytes are not text.
-    pub fn new(written: &[u8]) -> Result<Self, BadPeerSecret> {
-        Self::parse(written, written)
-    }
-
-    /// Like [`new`](Self::new), for the contents of a file, whose final line ending is never part of a secret.
-    ///
-    /// # Errors
-    /// As for [`new`](Self::new).
-    pub fn of_file(contents: &[u8]) -> Result<Self, BadPeerSecret> {
-        // Trimming before decoding would split the last character of big-endian UTF-16.
-        Self::parse(contents, contents.trim_ascii_end())
-    }
-
-    fn parse(written: &[u8], whole: &[u8]) -> Result<Self, BadPeerSecret> {
-        let content = uncommented_lines(written).map_err(BadPeerSecret::NotText)?;
-        let length = content.iter().map(String::len).sum();
-        if length < MIN_SECRET_BYTES {
-            return Err(BadPeerSecret::TooShort(length));
-        }
-        let lines = secrets(written).ok().filter(|lines| lines.len() <= MAX_SECRETS).unwrap_or_default();
+    /// Those of [`ticketing_inputs::secrets`].
+    pub fn new(written: &[u8]) -> Result<Self, BadSecrets> {
+        let mut lines = secrets(written)?;
+        lines.dedup();
+        let keys =
+            lines.iter().map(|line| Key::new(line)).collect::<Option<Keys>>().ok_or(BadSecrets::None)?;
         let invisible = lines.iter().find_map(|line| invisible(line));
-        let lines = lines.into_iter().filter(|line| line.len() >= MIN_SECRET_BYTES).collect::<Vec<_>>();
-        let mut keys = Vec::<Key>::new();
-        // The entire text is a secret too, so that a line-wrapped one is valid.
-        for secret in lines.iter().map(Vec::as_slice).chain([whole]) {
-            let key = Key::new(secret)?;
-            if !keys.iter().any(|known| known.is(&key)) {
-                keys.push(key);
-            }
-        }
-        let doubt = guessable_line(&content).or_else(|| doubt(&lines));
-        Ok(Self { keys: watch::Sender::new(keys.into()), invisible, doubt })
+        Ok(Self { keys: watch::Sender::new(keys), invisible, doubt: doubt(&lines) })
     }
 
     /// An invisible character in the secret, which is easily lost when the secret is copied.
@@ -126,7 +82,7 @@ impl Secret {
         self.invisible
     }
 
-    /// A sign that one of the secrets is a title, a placeholder or another accident.
+    /// A sign that one of the secrets has quotes, a label or another accident.
     #[must_use]
     pub const fn doubt(&self) -> Option<Doubt> {
         self.doubt
@@ -135,7 +91,7 @@ impl Secret {
     /// Whether `bytes` is one of the valid secrets.
     #[must_use]
     pub fn is(&self, bytes: &[u8]) -> bool {
-        Key::new(bytes).is_ok_and(|other| self.keys().iter().any(|key| key.is(&other)))
+        Key::new(bytes).is_some_and(|other| self.keys().iter().any(|key| key.is(&other)))
     }
 
     /// Whether the two have a secret in common, so that nodes using them can authenticate each other.
@@ -150,14 +106,11 @@ impl Secret {
         self.keys().iter().cloned().map(Tagger).collect()
     }
 
-    /// A value for each line's secret that is equal on all nodes with that secret. It allows offline guessing, so it
+    /// A value for each secret that is equal on all nodes with that secret. It allows offline guessing, so it
     /// must not leave the process.
     #[must_use]
     pub fn fingerprints(&self) -> Vec<Vec<u8>> {
-        let keys = self.keys();
-        // The last of several keys is the entire text, with its comments and line endings.
-        let lines = keys.iter().take(keys.len().saturating_sub(1).max(1));
-        lines.map(|key| key.prove(Role::Dialler, &[]).to_vec()).collect()
+        self.keys().iter().map(|key| key.prove(Role::Dialler, &[]).to_vec()).collect()
     }
 
     /// Replaces the secrets with those of `newer`, in all clones.
@@ -177,12 +130,9 @@ impl Secret {
 }
 
 impl Key {
-    fn new(bytes: &[u8]) -> Result<Self, BadPeerSecret> {
-        if bytes.len() < MIN_SECRET_BYTES {
-            return Err(BadPeerSecret::TooShort(bytes.len()));
-        }
-        // HMAC accepts keys of any length.
-        Hmac::new_from_slice(bytes).map(Self).map_err(|_| BadPeerSecret::TooShort(bytes.len()))
+    /// Never `None`: HMAC accepts keys of any length.
+    fn new(bytes: &[u8]) -> Option<Self> {
+        Hmac::new_from_slice(bytes).ok().map(Self)
     }
 
     fn is(&self, other: &Self) -> bool {
@@ -245,7 +195,7 @@ mod tests {
 
     #[test]
     fn rotation_updates_all_clones() {
-        let [old, new] = ["the old secret of many bytes", "the new secret of many bytes"];
+        let [old, new] = ["8f3a9c01d2e4b567", "k3Jt9xQ2mZ7wP4vL"];
         let read = |text: &str| Secret::new(text.as_bytes()).unwrap();
         let (secret, both, last) = (read(old), read(&format!("{old}\r\n{new}")), read(new));
         let clone = secret.clone();
@@ -260,65 +210,46 @@ mod tests {
     fn a_file_is_decoded_or_rejected() {
         for unit in [u16::to_le_bytes, u16::to_be_bytes] {
             let file: Vec<u8> = "\u{feff}8f3a9c01d2e4b567\r\n".encode_utf16().flat_map(unit).collect();
-            assert!(Secret::of_file(&file).unwrap().is(b"8f3a9c01d2e4b567"));
-            assert!(matches!(Secret::of_file(&file[2..]), Err(BadPeerSecret::NotText(_))));
+            assert!(Secret::new(&file).unwrap().is(b"8f3a9c01d2e4b567"));
+            assert!(matches!(Secret::new(&file[2..]), Err(BadSecrets::NotText(_))));
+        }
+    }
+
+    /// Nodes of different releases must derive the same keys from one file.
+    #[test]
+    fn the_keys_are_exactly_the_lines() {
+        let [old, new] = ["8f3a9c01d2e4b567", "k3Jt9xQ2mZ7wP4vL"];
+        for (file, lines) in [
+            (format!("{old}\n"), &[old][..]),
+            (format!("\u{feff}# of the cluster in Bern\r\n{old}\r\n"), &[old]),
+            (format!("{old}\n\n{new}\n"), &[old, new]),
+            (format!("{old}\n{old}\n"), &[old]),
+        ] {
+            let proof = |line: &&str| Key::new(line.as_bytes()).unwrap().prove(Role::Dialler, &[]).to_vec();
+            let expected = lines.iter().map(proof).collect::<Vec<_>>();
+            assert_eq!(Secret::new(file.as_bytes()).unwrap().fingerprints(), expected, "{file}");
         }
     }
 
     #[test]
-    fn the_entire_text_is_also_a_valid_secret() {
-        let commented = "# of the cluster in Bern\n8f3a9c01d2e4b567";
-        let wrapped = "k3Jt9xQ2mZ7wP4vLk3Jt9xQ2mZ7wP4vL\nk3Jt9xQ2";
-        let long = "8f3a9c01d2e4b567\n8f3a9c01d2e4b568\n8f3a9c01d2e4b569";
-        for written in [commented, wrapped, long, "\u{feff}8f3a9c01d2e4b567"] {
-            assert!(Secret::new(written.as_bytes()).unwrap().is(written.as_bytes()), "{written}");
-        }
-        assert!(Secret::new(commented.as_bytes()).unwrap().is(b"8f3a9c01d2e4b567"));
-        assert!(!Secret::new(long.as_bytes()).unwrap().is(b"8f3a9c01d2e4b567"));
-        assert_eq!(
-            Secret::new(b"# put the secret of the peers here").unwrap_err(),
-            BadPeerSecret::TooShort(0)
-        );
-    }
-
-    const COMMENTS: [&str; 5] = [
-        "# the peer secret of the cluster",
-        "#peer-secret-of-the-cluster",
-        "; the peer secret of the cluster",
-        "// the peer secret of the cluster",
-        "# one\r\n# two\r\n\r\n# three and four",
-    ];
-
-    fn is_rejected(text: &str) -> bool {
-        Secret::of_file(text.as_bytes()).map_or(true, |secret| secret.doubt().is_some_and(|it| it.is_error))
-    }
-
-    #[test]
-    fn comments_do_not_count_toward_the_length() {
-        let around = COMMENTS.into_iter().flat_map(|it| [format!("{it}\nsecret\n"), format!("secret\n{it}")]);
-        let on_one_line =
-            ["secret # of the cluster in Bern", "secret                \n\n\n"].map(String::from);
-        for text in around.chain(on_one_line) {
-            assert_eq!(Secret::new(text.as_bytes()).unwrap_err(), BadPeerSecret::TooShort(6), "{text}");
-        }
-        for comment in COMMENTS.into_iter().chain(["# replace the placeholder below"]) {
-            assert!(!is_rejected(&format!("{comment}\n8f3a9c01d2e4b567\n")), "{comment}");
-        }
-    }
-
-    #[test]
-    fn a_placeholder_or_a_path_on_any_line_is_an_error() {
-        let secrets = ["8f3a9c01d2e4b567", "8f3a9c01d2e4b567\n8f3a9c01d2e4b568"];
-        for line in
-            ["changeme", "${PEER_SECRET}", "{{ .Values.peerSecret }}", "$SECRET # new", "/run/secrets/peer"]
-        {
-            for other in COMMENTS.into_iter().chain(secrets) {
-                for text in [format!("{other}\n{line}\n"), format!("{line}\n{other}\n")] {
-                    assert!(is_rejected(&text), "{text}");
-                }
+    fn an_invalid_line_is_rejected_as_in_any_secret_file() {
+        for line in [
+            "#8f3a9c01d2e4b568",
+            "; the peer secret of the cluster",
+            "[ticketing-production]",
+            "k3/t",
+            "changeme",
+            "{{ .Values.peerSecret }}",
+            "$SECRET # the new one",
+            "/run/secrets/peer",
+            "8f3a9c01d2e4b568\n8f3a9c01d2e4b569",
+        ] {
+            for text in [format!("8f3a9c01d2e4b567\n{line}\n"), format!("{line}\n8f3a9c01d2e4b567\n")] {
+                assert_eq!(Secret::new(text.as_bytes()).unwrap_err(), secrets(text.as_bytes()).unwrap_err());
             }
         }
-        assert!(!is_rejected("k3Jt9xQ2mZ7wP4vLk3Jt9xQ2mZ7wP4vL\nk3/t\n"), "wrapped base64");
+        let comment = Secret::new(b"# the peer secret of the cluster\nsecret\n");
+        assert_eq!(comment.unwrap_err(), BadSecrets::TooShort(2));
     }
 
     #[test]
@@ -334,6 +265,6 @@ mod tests {
     fn a_secret_is_never_printed() {
         let shown = format!("{:?}", Secret::new(b"0123456789abcdef").unwrap());
         assert_eq!(shown, "Secret(hidden)");
-        assert_eq!(Secret::new(&[7; 15]).unwrap_err(), BadPeerSecret::TooShort(15));
+        assert_eq!(Secret::new(&[7; 15]).unwrap_err(), BadSecrets::TooShort(1));
     }
 }

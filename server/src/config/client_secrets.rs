@@ -3,15 +3,11 @@
 use std::fmt;
 use std::sync::Arc;
 
-use ticketing_inputs::{BadSecrets, Doubt, Invisible, MIN_SECRET_BYTES, doubt, invisible, secrets};
+use ticketing_inputs::{
+    BadSecrets, Doubt, Invisible, MAX_SECRETS, MIN_SECRET_BYTES, doubt, invisible, secrets,
+};
 use ticketing_peer::Secret;
 use ticketing_protocol::handshake::{Response, digest};
-
-/// Two secrets are valid during a rotation.
-const MAX_SECRETS: usize = 2;
-
-/// `base64` wraps its output after 76 characters.
-const WRAPPED: &str = " (each line is one secret: join a wrapped one, and start a comment with #)";
 
 /// The secrets that a client can authenticate with, each in every accepted encoding. `Debug` hides them.
 #[derive(Clone, PartialEq, Eq)]
@@ -37,27 +33,16 @@ impl SecretId {
 /// The reason why a secret is rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadSecret {
-    /// The secret is short enough to be guessed.
-    #[error("a secret has {0} bytes; it needs at least {MIN_SECRET_BYTES} random bytes{WRAPPED}")]
-    TooShort(usize),
-    /// The input contains no secret.
-    #[error(
-        "no secret found: write a line of at least {MIN_SECRET_BYTES} random bytes (lines that start with # are comments)"
-    )]
-    None,
-    /// The input contains more secrets than a rotation needs.
-    #[error("more than {MAX_SECRETS} secrets found: a rotation needs only the old and the new one{WRAPPED}")]
-    TooMany,
+    /// The input is not a valid secret file.
+    #[error(transparent)]
+    Invalid(#[from] BadSecrets),
     /// Two secrets were concatenated into one that no client has.
     #[error(
         "a current secret is now part of a longer one, which would lock out every client: put each secret on its \
          own line (is a newline missing?)"
     )]
     Joined,
-    /// The secret is a placeholder, a path or a title.
-    #[error("{0}")]
-    Guessable(Doubt),
-    /// The input cannot be read or decoded.
+    /// The input cannot be read.
     #[error("cannot be read: {0}")]
     Unreadable(String),
 }
@@ -78,10 +63,10 @@ impl ClientSecrets {
     /// Accepts exactly these bytes.
     ///
     /// # Errors
-    /// [`BadSecret::TooShort`] if the secret could be guessed.
+    /// [`BadSecrets::TooShort`] if the secret could be guessed.
     pub(crate) fn single(secret: Vec<u8>) -> Result<Self, BadSecret> {
         if secret.len() < MIN_SECRET_BYTES {
-            return Err(BadSecret::TooShort(secret.len()));
+            return Err(BadSecrets::TooShort(1).into());
         }
         Ok(Self {
             invisible: invisible(&secret),
@@ -96,27 +81,19 @@ impl ClientSecrets {
     /// # Errors
     /// [`BadSecret`] if the contents are invalid.
     pub(crate) fn parse(written: &[u8]) -> Result<Self, BadSecret> {
-        let secrets = secrets(written).map_err(|problem| match problem {
-            BadSecrets::None => BadSecret::None,
-            BadSecrets::Doubtful(_) | BadSecrets::NotText(_) => BadSecret::Unreadable(problem.to_string()),
-        })?;
-        if let Some(short) = secrets.iter().find(|secret| secret.len() < MIN_SECRET_BYTES) {
-            return Err(BadSecret::TooShort(short.len()));
-        }
-        if secrets.len() > MAX_SECRETS {
-            return Err(BadSecret::TooMany);
-        }
-        let doubt = doubt(&secrets);
-        if let Some(error) = doubt.filter(|doubt| doubt.is_error) {
-            return Err(BadSecret::Guessable(error));
-        }
+        let secrets = secrets(written)?;
         let encodings = secrets.iter().flat_map(|secret| {
             let id = SecretId(secret.as_slice().into());
             // A program that uses the contents of the file verbatim includes the line ending.
             [&b""[..], b"\n", b"\r\n"].map(|end| (Box::from([secret.as_slice(), end].concat()), id.clone()))
         });
         let (forms, ids) = encodings.unzip();
-        Ok(Self { forms, ids, invisible: secrets.iter().find_map(|secret| invisible(secret)), doubt })
+        Ok(Self {
+            forms,
+            ids,
+            invisible: secrets.iter().find_map(|secret| invisible(secret)),
+            doubt: doubt(&secrets),
+        })
     }
 
     /// An invisible character in one of the secrets, which the operator may be unaware of.
@@ -193,8 +170,8 @@ mod tests {
 
     use super::*;
 
-    const OLD: &str = "an-old-secret-of-many-bytes";
-    const NEW: &str = "a-new-secret-of-many-bytes";
+    const OLD: &str = "an-0ld-s3cret-of-many-bytes";
+    const NEW: &str = "a-n3w-s3cret-of-many-bytes";
 
     fn accepts(secrets: &ClientSecrets, secret: &str) -> bool {
         let mut line = Vec::new();
@@ -238,13 +215,13 @@ mod tests {
     #[test]
     fn invalid_input_reports_its_cause() {
         for (text, expected) in [
-            ("", BadSecret::None),
-            ("\n\r\n", BadSecret::None),
-            ("fifteen bytes..", BadSecret::TooShort(15)),
-            (&format!("{OLD}\nx\n"), BadSecret::TooShort(1)),
-            (&format!("{OLD}\n{NEW}\n{OLD}\n"), BadSecret::TooMany),
+            ("", BadSecrets::None),
+            ("\n\r\n", BadSecrets::None),
+            ("fifteen bytes..", BadSecrets::TooShort(1)),
+            (&format!("{OLD}\nx\n"), BadSecrets::TooShort(2)),
+            (&format!("{OLD}\n{NEW}\n{OLD}\n"), BadSecrets::TooMany(3)),
         ] {
-            assert_eq!(ClientSecrets::parse(text.as_bytes()), Err(expected));
+            assert_eq!(ClientSecrets::parse(text.as_bytes()), Err(expected.into()));
         }
         let doubtful = ClientSecrets::parse(format!("{NEW}\n#8f3a9c01d2e4b567").as_bytes()).unwrap_err();
         assert!(doubtful.to_string().contains("line 2 could be either a secret or a comment"), "{doubtful}");

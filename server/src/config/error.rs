@@ -102,7 +102,7 @@ pub enum ConfigError {
     PeerListen(String),
     /// The peer secret in the environment is invalid.
     #[error("{PEER_SECRET_VARIABLE}: {0}")]
-    PeerSecret(ticketing_peer::BadPeerSecret),
+    PeerSecret(ticketing_inputs::BadSecrets),
     /// A limit is zero.
     #[error("--{0} must be at least 1")]
     Zero(&'static str),

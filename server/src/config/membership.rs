@@ -216,7 +216,7 @@ impl PeerFiles {
         };
         let wrong = |problem: String| PeerConfigError::Secret { path: path.clone(), problem };
         let bytes = read(path, SECRET_BYTES).map_err(|error| wrong(error.to_string()))?;
-        let secret = Secret::of_file(&bytes).map_err(|problem| wrong(problem.to_string()))?;
+        let secret = Secret::new(&bytes).map_err(|problem| wrong(problem.to_string()))?;
         if old.is_some_and(|old| !old.fits(&secret)) {
             let problem = "the current secret is missing, so the peers would reject this node: keep the old \
                            secret on its own line until every node has the new one";

@@ -38,18 +38,24 @@ pub(crate) fn settings_page() -> String {
 }
 
 const REJECTED_SECRETS: &str = "\
+## Secret files
+
+The server, the CLI and the SDKs read every secret file and variable by the same rules. Each line is one secret, and a second one is valid during a rotation.
+Empty lines and surrounding whitespace are ignored. A comment starts with `#` and a space.
+
 ## Rejected secrets
 
-A secret in a file or a variable is a startup error if it is one of these:
+Each of these is an error that names the line:
 
+* fewer than 16 bytes, or a third secret
+* a line that could be either a comment or a secret, such as `#` directly followed by an old secret, or `; a note`
 * a placeholder, such as `${SECRET}` or `changeme-changeme`
 * the path of an existing file, or any text with the form of a path, such as `/run/secrets/lock` or `secrets/client-secret`
-* a line with spaces next to another secret, such as a title
+* words next to another secret, such as the title `[ticketing-production]`
 
-Random hexadecimal and base64 secrets are valid, even with a leading slash. A peer secret can be wrapped across lines, so each
-of its lines is checked for a placeholder, and its comments do not count toward the 16 bytes.
+The output of `openssl rand -hex 32` or `openssl rand -base64 32` is always valid.
 
-A reload skips such a file, and keeps its previous version. At startup, a tenant's file disables only its credential.
+The server does not start with such a file. A reload skips it, and keeps its previous version. At startup, a tenant's file disables only its credential.
 The server accepts a secret with quotes or a `NAME=` prefix, and logs a warning.
 ";
 

@@ -136,7 +136,7 @@ mod tests {
 
     /// Each letter is a secret.
     fn set(letters: &str) -> Option<SecretSet> {
-        let lines = letters.chars().map(|letter| format!("the-test-secret-{letter}\n")).collect::<String>();
+        let lines = letters.chars().map(|letter| format!("the-test-s3cret-{letter}\n")).collect::<String>();
         ClientSecrets::parse(lines.as_bytes()).ok().map(SecretSet::Client)
     }
 

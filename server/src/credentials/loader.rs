@@ -10,10 +10,8 @@ use std::sync::Arc;
 
 use rustls::ServerConfig;
 use rustls::pki_types::CertificateDer;
-use ticketing_peer::{CertifiedPair, Limits, PeerTls, ReadFile, Secret};
+use ticketing_peer::{CertifiedPair, Limits, PeerTls, ReadFile};
 
-use crate::config::environment::PEER_SECRET_VARIABLE;
-use crate::config::membership::PeerSecret;
 use crate::config::{
     BadSecret, ClientSecrets, PeerConfigError, PeerFiles, SecretSource, TlsFiles, ValidSettings,
 };
@@ -209,8 +207,7 @@ impl Pass<'_> {
         let (sources, previous, mut claims) = (self.sources, self.previous, Vec::new());
         if let Some(files) = &sources.peer {
             let old = previous.and_then(|it| it.peer.as_ref()).map(|peer| peer.secret.clone());
-            let new = files.read_secret(old.as_ref(), self.read).map_err(Into::into);
-            let new = new.and_then(|secret| reject_guessable(secret, &files.secret)).map(SecretSet::Peer);
+            let new = files.read_secret(old.as_ref(), self.read).map(SecretSet::Peer).map_err(Into::into);
             claims.push(claim(PEER_SECRET, "--peer-secret-file", new, old.map(SecretSet::Peer))?);
         }
         let old = previous.map(|it| ClientSecrets::clone(&it.current.secrets));
@@ -408,15 +405,6 @@ fn claim(
         (Some(old), new) => (old, new.map_err(|error| error.to_string())),
     };
     Ok(Claim { label: label.to_owned(), origin: setting.to_owned(), previous: Some(previous), wanted })
-}
-
-fn reject_guessable(secret: Secret, source: &PeerSecret) -> Result<Secret, CredentialsError> {
-    let Some(error) = secret.doubt().filter(|doubt| doubt.is_error) else { return Ok(secret) };
-    let source = match source {
-        PeerSecret::File(path) => format!("--peer-secret-file {}", path.display()),
-        PeerSecret::Environment(_) => PEER_SECRET_VARIABLE.to_owned(),
-    };
-    Err(CredentialsError::invalid(&source, error))
 }
 
 fn check_pair(

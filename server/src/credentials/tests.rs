@@ -32,7 +32,7 @@ acquire = ['shop/a/']
 const PAIRS: [&str; 3] = ["tls", "admin-tls", "peer-tls"];
 
 fn secret(name: &str) -> String {
-    format!("{name}-has-this-test-secret")
+    format!("{name}-has-this-test-s3cret")
 }
 
 /// The files of a node that has every kind of credential.
@@ -142,6 +142,8 @@ async fn a_guessable_secret_in_any_file_is_never_in_effect() {
             (&path, "is a path"),
             ("/missing/secrets/lock", "is a path"),
             ("Production secret", "title"),
+            ("[ticketing-production]", "title"),
+            ("#8f3a9c01d2e4b567", "either a secret or a comment"),
         ] {
             node.write(name, format!("{line}\n{}\n", secret(name)));
             let failures = reload(&credentials).await;

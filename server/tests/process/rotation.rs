@@ -15,8 +15,8 @@ use ticketing_test_support::{
     Authority, Identity, PEER_SECRET, Raw, Reply, Server, Signal, TIMEOUT, wait_until, wire,
 };
 
-const OLD: &str = "the-old-secret-of-many-bytes";
-const NEW: &str = "the-new-secret-of-many-bytes";
+const OLD: &str = "the-old-s3cret-of-many-bytes";
+const NEW: &str = "the-new-s3cret-of-many-bytes";
 
 fn is_accepted(server: &Server, secret: &str) -> bool {
     let greeted = Raw::connect(server.addr()).greet(secret.as_bytes(), false);

@@ -373,10 +373,10 @@ fn a_title_in_any_secret_file_is_rejected() {
         Server::builder().args(node).arg(&secret),
     ] {
         let (_, log) = server.try_start().unwrap_err();
-        assert!(log.contains("secret 1 has spaces") && log.contains(secret.to_str().unwrap()), "{log}");
+        assert!(log.contains("line 1 looks like a title") && log.contains(secret.to_str().unwrap()), "{log}");
     }
     let server = Server::builder().arg("--tenants-file").arg(&tenants).start();
-    server.wait_log("secret 1 has spaces");
+    server.wait_log("line 1 looks like a title");
     assert!(Raw::connect(server.addr()).greet(b"Production client secret", false).is_err());
 }
 
@@ -389,7 +389,7 @@ fn a_placeholder_or_a_path_in_a_variable_is_rejected() {
             ["$(openssl rand -base64 32)", "/missing/secrets/lock", env!("CARGO_BIN_EXE_ticketing-server")]
         {
             let (_, log) = server.clone().env(name, value).try_start().unwrap_err();
-            assert!(log.contains(&format!("error: {name}: the secret is")) && !log.contains(value), "{log}");
+            assert!(log.contains(&format!("error: {name}: line 1 is")) && !log.contains(value), "{log}");
         }
     }
 }

@@ -52,7 +52,7 @@ test_check_unfinished() {
     local secret secrets=(shop-web.secret admin-secret peer-secret other.secret)
     deploy_stand_ins
     step "check.sh: comments and blank lines are not a rotation"
-    printf '\xef\xbb\xbf# the secret of another tenant\r\nthe-previous-secret\r\n\r\n' >"$files/private/other.secret"
+    printf '\xef\xbb\xbf# the secret of another tenant\r\nthe-previous-s3cret\r\n\r\n' >"$files/private/other.secret"
     names_unfinished
 
     step "check.sh: names every unfinished rotation, and succeeds"

@@ -48,7 +48,7 @@ export async function startCluster(t, settings = {}) {
 }
 
 /** The secret in the file `name` of `writeTenants`. */
-export const secretOf = (name) => `the-test-secret-of-${name}`;
+export const secretOf = (name) => `the-test-s3cret-of-${name}`;
 
 /** Creates a temporary directory with a tenants file, the secret `admin` and further `secrets`. */
 export function writeTenants(t, policy, secrets) {

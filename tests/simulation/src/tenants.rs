@@ -48,7 +48,7 @@ impl Tenant {
     pub(crate) const fn secret(self) -> &'static str {
         match self {
             Self::Default => "the simulated client secret",
-            Self::Shop => "the-simulated-secret-of-the-shop",
+            Self::Shop => "the-simulated-s3cret-of-the-shop",
         }
     }
 }

@@ -8,7 +8,7 @@ use tempfile::TempDir;
 use crate::{ServerBuilder, binary};
 
 /// The peer secret of every test cluster.
-pub const PEER_SECRET: &str = "the-secret-of-the-peers-in-tests";
+pub const PEER_SECRET: &str = "the-s3cret-of-the-peers-in-tests";
 
 /// The member names `a`, `b`, `c`, ...
 pub fn member_names(count: usize) -> impl Iterator<Item = String> {

@@ -142,8 +142,8 @@ mod tests {
     use crate::types::known_secrets::KnownSecrets;
     use crate::types::secret_tags::CLIENT_SECRET;
 
-    const OLD: &str = "the-old-secret-of-many-bytes";
-    const NEW: &str = "the-new-secret-of-many-bytes";
+    const OLD: &str = "the-old-s3cret-of-many-bytes";
+    const NEW: &str = "the-new-s3cret-of-many-bytes";
 
     fn node(peer: &str, client: &[&str]) -> (Secret, Secrets) {
         let values = client.iter().map(|secret| secret.as_bytes().to_vec()).collect();

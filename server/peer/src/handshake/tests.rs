@@ -132,8 +132,9 @@ async fn a_dialler_without_the_secret_learns_nothing() {
 /// As during a rotation. The listener authenticates with the secret that the dialler used.
 #[tokio::test(start_paused = true)]
 async fn the_listener_accepts_either_of_its_secrets() {
-    let two = || Secret::new(b"a golden secret of many bytes\nanother secret of many bytes").unwrap();
-    for known in [secret(), another_secret()] {
+    let lines = ["8f3a9c01d2e4b567", "k3Jt9xQ2mZ7wP4vL"];
+    let two = || Secret::new(lines.join("\n").as_bytes()).unwrap();
+    for known in lines.map(|line| Secret::new(line.as_bytes()).unwrap()) {
         let (left, right) = duplex(1024);
         let (dialled, answered) =
             both(spawn_dialler(left, TWO, known, PLAIN), spawn_listener(right, TWO, two(), PLAIN)).await;

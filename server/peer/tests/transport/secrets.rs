@@ -4,8 +4,8 @@ use ticketing_peer::{CallError, Config, Refusal, Secret};
 
 use crate::node::*;
 
-const OLD: &str = "the old secret of many bytes";
-const NEW: &str = "the new secret of many bytes";
+const OLD: &str = "the-old-s3cret-of-many-bytes";
+const NEW: &str = "the-new-s3cret-of-many-bytes";
 
 fn knowing(secrets: &[&str]) -> Config {
     Config { secret: Secret::new(secrets.join("\n").as_bytes()).unwrap(), ..config() }

@@ -32,7 +32,7 @@ acquire = ['shop/']
 pub(crate) const EXTENSIONS: &str = ";ext=1;ext=2;ext=3;ext=4;ext=5;ext=6;ext=8;ext=9;ext=10";
 
 pub(crate) fn secret(name: &str) -> Vec<u8> {
-    format!("the-test-secret-of-{name}").into()
+    format!("the-test-s3cret-of-{name}").into()
 }
 
 /// A directory with the policy and the secrets.

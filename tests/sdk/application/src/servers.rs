@@ -253,5 +253,5 @@ fn name(host: Host) -> String {
 }
 
 fn secret(number: usize) -> String {
-    format!("client-secret-of-the-test-{number}\n")
+    format!("client-s3cret-of-the-test-{number}\n")
 }

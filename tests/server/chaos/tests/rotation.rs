@@ -74,25 +74,25 @@ fn work(servers: &str, secret: &str, roots: &Path, done: &AtomicBool, cycles: &A
 
 #[test]
 fn all_secrets_and_certificates_rotate_without_locking_out_a_client() {
-    const OLD: &str = "the-old-secret-of-many-bytes";
-    const NEW: &str = "the-new-secret-of-many-bytes";
+    const OLD: &str = "the-old-s3cret-of-many-bytes";
+    const NEW: &str = "the-new-s3cret-of-many-bytes";
     let (old, new) = (Authority::new(), Authority::new());
     let both = [&old, &new];
     let first = Step { client_secrets: OLD, peer_secrets: PEER_SECRET, signer: &old, roots: &[&old] };
     let steps = [
         Step {
             client_secrets: &format!("{OLD}\n{NEW}\n"),
-            peer_secrets: &format!("{PEER_SECRET}\nthe-new-secret-of-peers\n"),
+            peer_secrets: &format!("{PEER_SECRET}\nthe-new-s3cret-of-peers\n"),
             roots: &both,
             ..first
         },
         Step {
             client_secrets: &format!("{OLD}\n{NEW}\n"),
-            peer_secrets: &format!("{PEER_SECRET}\nthe-new-secret-of-peers\n"),
+            peer_secrets: &format!("{PEER_SECRET}\nthe-new-s3cret-of-peers\n"),
             signer: &new,
             roots: &both,
         },
-        Step { client_secrets: NEW, peer_secrets: "the-new-secret-of-peers", signer: &new, roots: &[&new] },
+        Step { client_secrets: NEW, peer_secrets: "the-new-s3cret-of-peers", signer: &new, roots: &[&new] },
     ];
 
     let dir = tempfile::tempdir().unwrap();
@@ -203,7 +203,7 @@ fn the_leak_procedure_loses_no_hold_and_never_readmits_the_secret() {
 /// Removing the old peer secret closes every connection between the nodes.
 #[test]
 fn a_rotation_of_the_peer_secret_causes_no_election() {
-    const FRESH: &str = "a-fresh-secret-of-the-peers";
+    const FRESH: &str = "a-fresh-s3cret-of-the-peers";
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("peer-secret");
     fs::write(&file, PEER_SECRET).unwrap();

@@ -32,7 +32,7 @@ fn settles(earlier: &Path, scenario: &[(&str, &str)], parity: usize) {
     let files = |index: usize| directory.path().join(index.to_string());
     let write = |index, (tenant, client): (&str, &str)| {
         for (name, values) in [("tenant", tenant), ("client", client)] {
-            let lines = values.chars().map(|value| format!("the-{name}-secret-with-value-{value}\n"));
+            let lines = values.chars().map(|value| format!("the-{name}-s3cret-with-value-{value}\n"));
             fs::write(files(index).join(name), lines.collect::<String>()).unwrap();
         }
     };
@@ -52,7 +52,7 @@ fn settles(earlier: &Path, scenario: &[(&str, &str)], parity: usize) {
     for (offset, values) in scenario.iter().enumerate() {
         let index = (leader + offset) % scenario.len();
         // The number of sessions is an input of the decision to transfer leadership.
-        let open = |_| Raw::open_with(cluster.node(index).addr(), b"the-client-secret-with-value-o", false);
+        let open = |_| Raw::open_with(cluster.node(index).addr(), b"the-client-s3cret-with-value-o", false);
         sessions.extend((0..=offset).map(open));
         write(index, *values);
         cluster.node(index).reload();

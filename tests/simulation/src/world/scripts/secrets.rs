@@ -9,7 +9,7 @@ use crate::world::{Endpoint, Step, World};
 /// The value that the tenant's clients use.
 const CURRENT: &str = Tenant::Shop.secret();
 
-const OTHER: &str = "another-simulated-secret-of-the-shop";
+const OTHER: &str = "another-simulated-s3cret-of-the-shop";
 
 /// The time in which the nodes compare their secrets, poll each other's problems, and act on them.
 const SETTLED: Time = 12 * SECOND;
