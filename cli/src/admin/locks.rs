@@ -33,6 +33,7 @@ pub(crate) struct Lock {
     queue: Vec<Waiter>,
     #[serde(default)]
     finished: bool,
+    connection_closed_seconds: Option<u64>,
     holder_count: Option<u32>,
     limit: Option<u16>,
     value: Option<String>,
@@ -58,6 +59,7 @@ struct Holder {
     generation: String,
     #[serde(default)]
     finished: bool,
+    connection_closed_seconds: Option<u64>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -155,13 +157,15 @@ pub(crate) fn show(args: &Show, format: Format) -> Result<u8, Failure> {
         if let Some(holder) = lock.holders.first() {
             table.add_row(["generation", &holder.generation]);
         }
-        for Holder { token, client: address, client_name, credential, slot, finished, .. } in
-            lock.holders.iter().take(MAX_SHOWN)
-        {
+        for holder in lock.holders.iter().take(MAX_SHOWN) {
+            let Holder { token, client: address, client_name, credential, slot, .. } = holder;
             let by =
                 with_credential(client(address.as_deref(), client_name.as_deref()), credential.as_deref());
-            let holder = format!("{by}, token {token}{}", finished_note(*finished));
-            table.add_row([format!("  slot {}", slot.unwrap_or_default()), holder]);
+            let note = state_note(holder.finished, holder.connection_closed_seconds);
+            table.add_row([
+                format!("  slot {}", slot.unwrap_or_default()),
+                format!("{by}, token {token}{note}"),
+            ]);
         }
     }
     table.add_row(["waiters", &lock.waiters.to_string()]);
@@ -227,9 +231,13 @@ fn path_of(key: &str) -> String {
     format!("/locks/{}", escape(key))
 }
 
-/// Marks a grant that only its minimum hold keeps.
-const fn finished_note(is_finished: bool) -> &'static str {
-    if is_finished { " (job finished)" } else { "" }
+/// Marks a grant that only its minimum hold keeps, or whose holder has no connection to the leader.
+fn state_note(is_finished: bool, closed_seconds: Option<u64>) -> String {
+    match closed_seconds {
+        Some(seconds) => format!(" (connection closed {} ago)", duration(Duration::from_secs(seconds))),
+        None if is_finished => " (job finished)".to_owned(),
+        None => String::new(),
+    }
 }
 
 /// Describes a limit above 1.
@@ -261,7 +269,8 @@ impl Lock {
 
     fn left(&self) -> String {
         let left = self.lease_left_seconds.and_then(|left| Duration::try_from_secs_f64(left).ok());
-        left.map_or_else(|| "not yet known".to_owned(), duration) + finished_note(self.finished)
+        left.map_or_else(|| "not yet known".to_owned(), duration)
+            + &state_note(self.finished, self.connection_closed_seconds)
     }
 }
 

@@ -5,7 +5,7 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use ticketing_test_support::{Authority, Raw, Server};
+use ticketing_test_support::{Authority, Raw, Server, TIMEOUT, wait_until};
 
 use crate::common::{CommandRunExt as _, Fault, at, bare, faulty_server, ticketing, unused_addr};
 
@@ -63,6 +63,24 @@ fn timeout() {
     expect(|| ticketing(&server), &["acquire", "k", "--wait", "0"], 102, "timeout");
     let run = ticketing(&server).run_with(["acquire", "k", "--wait", "1"]).expect(102);
     assert!(run.took >= Duration::from_secs(1), "{run:?}");
+}
+
+#[test]
+fn timeout_and_show_report_a_holder_that_has_exited() {
+    let server = Server::builder().admin().start();
+    let run = |line: &str, code| ticketing(&server).run_with(line.split(' ')).expect(code);
+    run("--client-name payroll acquire k --lease 250", 0);
+    let show = format!("--human show k --admin {}", server.admin_addr());
+    wait_until("the connection has closed", TIMEOUT, || run(&show, 0).stdout.contains("(connection closed "));
+    for (line, start) in [
+        ("hold k --wait 0 -- true", "lock \"k\": held for "),
+        ("hold a --key k --wait 1 -- true", "lock \"k\": timed out after 1 s; held for "),
+        ("acquire k --shared --wait 1", "lock \"k\": timed out after 1 s; held for "),
+    ] {
+        let run = run(line, 102);
+        assert!(run.stderr.contains(start), "{run:?}");
+        assert!(run.stderr.contains(" s by payroll, whose connection closed "), "{run:?}");
+    }
 }
 
 #[test]

@@ -29,11 +29,11 @@ pub(crate) fn lock(admin: &Admin, lock: &LockInfo) -> Value {
         "client": client,
         "client_name": client_name,
         "credential": admin.credential(lock.connection).as_deref(),
-        "connection_closed_seconds": admin.closed_secs(lock.connection, lock.is_finished),
         "held_seconds": lock.held_secs,
         "lease_left_seconds": lock.left.map(seconds),
         // The engine describes only the first of several holders, and another may still be running.
         "finished": lock.is_finished && lock.holders == 1,
+        "connection_closed_seconds": admin.closed_secs(lock.connection, lock.is_finished).filter(|_| lock.holders == 1),
         "waiters": lock.waiters,
         "holder_count": lock.holders,
         "limit": lock.limit,

@@ -255,6 +255,9 @@ test('the status page with a running job, and then without a quorum', async (t) 
   hold(t, cluster, 'hold', 'backup');
   await page.locator('#oldest-hold', { hasText: /on backup by cat@.*\[\d+\] at / }).waitFor();
   assert.equal(await page.locator('#hold-key').getAttribute('href'), '#lock=backup');
+  await promisify(execFile)(path.join(built, 'ticketing'), ['--server', cluster.clients, 'acquire', 'orphan', '--lease', '250']);
+  await page.locator('#held tr', { hasText: /orphan[^]*connection closed .* ago/ }).waitFor();
+  assert.equal(await page.locator('#held tr', { hasText: 'connection closed' }).count(), 1);
 
   cluster.supervisor.kill('SIGSTOP');
   const others = cluster.nodes.filter((node) => node !== leader);

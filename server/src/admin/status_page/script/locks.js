@@ -109,8 +109,9 @@ function drawOldestWait(wait) {
 
 const lockLink = (key) => element('a', visible(key), { href: hashOf(key), className: 'name', dir: 'ltr' });
 
-function leaseLeft({ lease_left_seconds, finished }) {
+function leaseLeft({ lease_left_seconds, finished, connection_closed_seconds }) {
   if (lease_left_seconds === null) return '–';
+  if (connection_closed_seconds !== null) return `${duration(lease_left_seconds)}\n(connection closed ${duration(connection_closed_seconds)} ago)`;
   return `${duration(lease_left_seconds)}${finished ? '\n(job finished)' : ''}`;
 }
 
