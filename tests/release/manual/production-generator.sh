@@ -93,14 +93,14 @@ test_generator() {
 
     step "generate.sh: clients get the newest secret, whatever the file's encoding"
     for encoding in UTF-8 UTF-16LE UTF-16BE; do
-        printf '\xef\xbb\xbf# a comment\r\nthe-previous-secret\r\n the-secret-in-%s \r\n\r\n#old\r\n#\trotated-in-January' $encoding |
+        printf '\xef\xbb\xbf# a comment\r\nthe-previous-s3cret\r\n the-s3cret-in-%s \r\n\r\n#old\r\n#\trotated-in-January' $encoding |
             iconv -f UTF-8 -t $encoding >private/new.secret
         "$generate" .
-        echo "the-secret-in-$encoding" | cmp - client/new.secret
+        echo "the-s3cret-in-$encoding" | cmp - client/new.secret
     done
 
     step "generate.sh: a shell can append to sources that were saved as UTF-16"
-    echo the-previous-secret | iconv -f UTF-8 -t UTF-16 >private/new.secret
+    echo the-previous-s3cret | iconv -f UTF-8 -t UTF-16 >private/new.secret
     iconv -f UTF-8 -t UTF-16 a/tenants.toml >private/tenants.toml
     "$generate" .
     cmp "$pages/deploy/production/tenants.toml" a/tenants.toml
@@ -379,7 +379,7 @@ test_second_pass() {
     step "every second pass keeps only the new secret, however the file ends"
     for ending in '' '\n' '\n\n' '\r\n\r\n' '\n \t\n' '\n# rotated in January' '\r\n  #old\r\n\r\n'; do
         for file in shop-web.secret peer-secret; do
-            printf '\xef\xbb\xbf# a comment\nthe-previous-secret\n\nthe-new-%s%b' $file "$ending" | tee $file >"$work/$file"
+            printf '\xef\xbb\xbf# a comment\nthe-previous-s3cret\n\nthe-new-%s%b' $file "$ending" | tee $file >"$work/$file"
             follow "$page" "d' ~/ticketing-production/private/$file"
             [ "$(tr -d '\r' <$file)" = the-new-$file ] || fail "$file is wrong for the ending $ending"
         done
