@@ -375,7 +375,10 @@ fn load_secret(secret: Secret, file: Option<PathBuf>) -> Result<Arc<Credential<V
         Some(path) => Credential::load(vec![path.clone()], move || {
             read_secret(&path).map_err(|error| {
                 Invalid::Named(
-                    Message::new("cannot read `secret_file` ").text(path.display()).text(": ").text(error),
+                    Message::new("cannot read `secret_file` ")
+                        .text(ticketing_inputs::quote_path(&path))
+                        .text(": ")
+                        .text(error),
                 )
             })
         }),

@@ -188,7 +188,7 @@ test('errors spell options as JavaScript does', async (t) => {
   await assert.rejects(open({ expectDomain: 'not_hex' }), /invalid expectDomain "not_hex"/);
   await assert.rejects(open({ secret: 'a secret of 16+ bytes', secretFile: 'x' }), /secret and secretFile/);
   await assert.rejects(open({ drainTimeout: -1 }), /drainTimeout must be/);
-  await assert.rejects(open({ secretFile: 'no_secret_file' }), /no_secret_file/);
+  await assert.rejects(open({ secretFile: './no_secret_file' }), /no_secret_file/);
   await assert.rejects(broker.acquire('k', { deadline: -1 }), /deadline must be/);
   await assert.rejects(broker.campaign('k', 'a', { deadline: NaN }, assert.fail), /deadline must be/);
   await assert.rejects(broker.acquire('k', { resolve: 1 }), /resolve must be/);

@@ -3,7 +3,7 @@
 use std::fs;
 use std::process::Command;
 
-use ticketing_test_support::{Server, binary};
+use ticketing_test_support::{Authority, Server, binary};
 
 use crate::common::{CommandRunExt as _, bare, shell};
 
@@ -69,6 +69,40 @@ fn help_exposes_no_secret() {
     let mut command = bare();
     command.env("TICKETING_CLIENT_SECRET", "hush hush");
     assert!(!command.run_with(["--help"]).stdout.contains("hush"));
+}
+
+#[test]
+fn a_secret_in_the_place_of_its_path_is_never_quoted() {
+    let ca = Authority::new();
+    let identity = ca.issue("client", &["127.0.0.1"]);
+    let pem = fs::read_to_string(&identity.key).unwrap();
+    let server = Server::builder().admin().secret("wP4vLk3Jt9xQ2mZ7").start();
+    for (subcommand, flag, variable) in [
+        ("ping", "--secret-file", "TICKETING_CLIENT_SECRET_FILE"),
+        ("ping", "--tls-key", "TICKETING_TLS_CLIENT_KEY"),
+        ("admin-password", "--secret-file", "TICKETING_CLIENT_SECRET_FILE"),
+        ("ls", "--secret-file", "TICKETING_CLIENT_SECRET_FILE"),
+        ("ls", "--admin-secret-file", "TICKETING_ADMIN_SECRET_FILE"),
+    ] {
+        let command = || {
+            let mut command = bare();
+            command.env("TICKETING_SERVERS", server.addr().to_string());
+            command.env("TICKETING_ADMIN", server.admin_addr().to_string()).args([subcommand, "-vv"]);
+            if flag == "--tls-key" {
+                command.arg("--tls-cert").arg(&identity.certificate).arg("--tls-ca").arg(ca.root_file());
+            }
+            command
+        };
+        for (value, part) in [(&*pem, pem.lines().nth(2).unwrap()), ("/0Zr8m1nT+uV/3xYk7cW2g==", "3xYk7cW2g")]
+        {
+            for run in [command().run_with([flag, value]), command().env(variable, value).run()] {
+                let is_explained =
+                    run.stderr.contains("value hidden") || run.stderr.contains("path of a file");
+                assert!(is_explained && !format!("{run:?}").contains(part), "{subcommand} {flag}: {run:?}");
+            }
+            assert!(!command().env(variable, value).run_with(["--help"]).stdout.contains(part));
+        }
+    }
 }
 
 #[test]

@@ -19,7 +19,7 @@ pub(crate) enum BadIdentity {
     )]
     NoProvider,
     #[error("cannot read client {0} file {1}")]
-    File(&'static str, PathBuf, #[source] io::Error),
+    File(&'static str, String, #[source] io::Error),
     #[error("the private key in {key} does not match the first certificate in {cert}")]
     Mismatch { cert: PathBuf, key: PathBuf },
     #[error("unsupported private key type in {0}: use P-256, P-384, Ed25519, or RSA with 2048 to 4096 bits")]
@@ -61,5 +61,5 @@ fn parse<T>(
     parser: fn(&[u8]) -> Result<T, BadPem>,
 ) -> Result<T, BadIdentity> {
     let parsed = read_credential(path).and_then(|pem| parser(&pem).map_err(io::Error::other));
-    parsed.map_err(|error| BadIdentity::File(what, path.into(), error))
+    parsed.map_err(|error| BadIdentity::File(what, ticketing_inputs::quote_path(path), error))
 }

@@ -69,7 +69,8 @@ async fn a_descriptor_is_read_only_once() {
 #[tokio::test(start_paused = true)]
 async fn an_invalid_secret_file_fails_the_build() {
     for (secret, file, expected) in [
-        ("", "missing", "cannot read secret_file missing: "),
+        ("", "./missing", "cannot read secret_file ./missing: "),
+        ("", "k3Jt9xQ2mZ7wP4vL", "cannot read secret_file (value hidden, "),
         ("", "/dev/null", "cannot read secret_file /dev/null: "),
         ("", "/dev/zero", "file is larger than 64 KiB"),
         ("secret", "missing", "both secret and secret_file are set"),

@@ -8,6 +8,7 @@ use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Command, Error};
 
 use crate::env_file::{unquote, without_comment};
+use crate::secret_path::{is_path, names_secret_file};
 use crate::variables::check_removed_variables;
 
 /// Parses a command line together with the environment of this process.
@@ -20,10 +21,15 @@ pub fn arguments(
     mut command: Command,
     line: impl IntoIterator<Item = OsString>,
 ) -> Result<ArgMatches, Error> {
+    command = without_secrets_in_help(command);
     command.build();
-    let found = match command.clone().try_get_matches_from(line) {
+    let line = line.into_iter().collect::<Vec<_>>();
+    let found = match command.clone().try_get_matches_from(&line) {
         Ok(found) => found,
-        Err(error) => return Err(without_credentials(with_variable_name(&mut command, error))),
+        Err(error) => {
+            let error = without_file_contents(&mut command, &line, error);
+            return Err(without_credentials(with_variable_name(&mut command, error)));
+        }
     };
     check_removed_variables(std::env::vars_os())
         .map_err(|removed| command.error(ErrorKind::InvalidValue, removed))?;
@@ -74,6 +80,36 @@ fn with_variable_name(command: &mut Command, mut error: Error) -> Error {
     let flag = format!("{flag}', given by '{variable}");
     error.insert(ContextKind::InvalidArg, ContextValue::String(flag));
     error
+}
+
+/// The help shows the current value of each variable.
+fn without_secrets_in_help(command: Command) -> Command {
+    let hide = |argument: Arg| {
+        if argument
+            .get_env()
+            .and_then(|name| name.to_str())
+            .is_some_and(|name| names_secret_file(&name.to_lowercase()))
+        {
+            argument.hide_env_values(true)
+        } else {
+            argument
+        }
+    };
+    command.mut_args(hide).mut_subcommands(without_secrets_in_help)
+}
+
+/// Clap takes a PEM key for an unknown flag, or a second secret for a subcommand, and prints it.
+fn without_file_contents(command: &mut Command, line: &[OsString], error: Error) -> Error {
+    let is_unexpected = matches!(error.kind(), ErrorKind::UnknownArgument | ErrorKind::InvalidSubcommand);
+    let misused = line.iter().zip(line.iter().skip(1)).find_map(|(flag, value)| {
+        flag.to_str()
+            .filter(|flag| flag.starts_with("--") && names_secret_file(flag) && !is_path(Path::new(value)))
+    });
+    match misused {
+        Some(flag) if is_unexpected => command
+            .error(ErrorKind::InvalidValue, format!("{flag} needs the path of a file, not its contents")),
+        Some(_) | None => error,
+    }
 }
 
 /// Clap prints an invalid value, which may be a URL with a password.

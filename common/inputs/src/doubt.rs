@@ -73,7 +73,7 @@ pub(crate) fn guessable(line: &str, is_one_of_several: bool) -> Option<&'static 
 
 /// Whether the text has the form of random bytes in hexadecimal or base64. The other checks must skip it, because
 /// random letters can resemble words.
-fn is_encoded(text: &str) -> bool {
+pub(crate) fn is_encoded(text: &str) -> bool {
     let digits = text.trim_end_matches('=');
     let is_base64 = digits.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"+/".contains(&byte));
     let is_padded = digits != text && text.len().is_multiple_of(4);
@@ -84,7 +84,7 @@ fn is_encoded(text: &str) -> bool {
 
 /// A slash proves little, because base64 has slashes too. But base64 has none of the other punctuation of file
 /// names, and it has capital letters in random positions.
-fn has_path_form(text: &str) -> bool {
+pub(crate) fn has_path_form(text: &str) -> bool {
     let path = without_root(text).unwrap_or(text);
     let is_punctuation = |c: char| "._-~\\".contains(c);
     let separators = path.matches(['/', '\\']).count();

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 
 use sha2::{Digest as _, Sha256};
-use ticketing_inputs::{read_secret_file, secrets, unquote};
+use ticketing_inputs::{quote_path, read_secret_file, secrets, unquote};
 
 const SECRET_VARIABLE: &str = "TICKETING_CLIENT_SECRET";
 const FILE_VARIABLE: &str = "TICKETING_CLIENT_SECRET_FILE";
@@ -60,7 +60,7 @@ impl DerivedPassword {
 
     fn read(&self) -> Result<Option<String>, String> {
         let (source, bytes) = match (&self.file, &self.variable) {
-            (Some(path), _) => (format!("client secret file {}", path.display()), read_secret_file(path)),
+            (Some(path), _) => (format!("client secret file {}", quote_path(path)), read_secret_file(path)),
             (None, Some(value)) => (SECRET_VARIABLE.to_owned(), Ok(value.clone())),
             (None, None) => return Ok(None),
         };

@@ -5,6 +5,7 @@ use std::path::Path;
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
+use ticketing_inputs::quote_path;
 
 /// The admin secret. `Debug` hides it.
 #[derive(Clone)]
@@ -19,7 +20,7 @@ impl AdminSecret {
     /// # Errors
     /// A message with the path and the cause, if the file is unreadable or invalid.
     pub fn read(path: &Path) -> Result<Self, String> {
-        let wrong = |problem: String| format!("--admin-secret-file {}: {problem}", path.display());
+        let wrong = |problem: String| format!("--admin-secret-file {}: {problem}", quote_path(path));
         let bytes = ticketing_inputs::read_secret_file(path).map_err(|error| wrong(error.to_string()))?;
         let secrets = ticketing_inputs::secrets(&bytes).map_err(|problem| wrong(problem.to_string()))?;
         let first = secrets.first().ok_or_else(|| wrong("no secret found".to_owned()))?;

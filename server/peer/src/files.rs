@@ -65,7 +65,9 @@ pub fn read_certificates(
 pub(crate) fn read_private_key(path: &Path, read: ReadFile<'_>) -> Result<PrivateKeyDer<'static>, FileError> {
     let what = "private key (PEM)";
     let bad = |error| FileError::new(path, Problem::Pem { what, error });
-    ticketing_inputs::private_key(&read_pem(path, what, read)?).map_err(bad)
+    // The value of the setting may be the key itself.
+    let hide = |error| FileError { path: ticketing_inputs::quote_path(path).into(), ..error };
+    ticketing_inputs::private_key(&read_pem(path, what, read).map_err(hide)?).map_err(bad)
 }
 
 fn read_pem(path: &Path, what: &'static str, read: ReadFile<'_>) -> Result<Vec<u8>, FileError> {

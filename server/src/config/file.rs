@@ -6,6 +6,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use clap::Args as _;
+use ticketing_inputs::{is_path, names_secret_file};
 use toml_parser::Source;
 use toml_parser::lexer::TokenKind;
 
@@ -137,10 +138,19 @@ fn describe_error(error: &toml::de::Error, file: &str) -> String {
     // A hint can repeat the assignment. After whitespace, the line may continue with another one.
     let may_quote = setting.is_some_and(|(_, value)| !value.contains(char::is_whitespace));
     let hint = describe_syntax_error(file, at).filter(|hint| may_quote || !hint.contains('='));
-    let problem = hint.unwrap_or_else(|| reword(error.message()));
+    let problem = hint.unwrap_or_else(|| reword(message_of(error)));
     match setting {
         Some((key, _)) => format!("line {}: {key}: {problem}", line_number(file, at)),
         None => format!("line {}: {problem}", line_number(file, at)),
+    }
+}
+
+/// The parser's message. It would quote a secret of only digits that is in the place of its path.
+pub(crate) fn message_of(error: &toml::de::Error) -> &str {
+    if error.message().ends_with("expected path string") {
+        "expected a path in quotes"
+    } else {
+        error.message()
     }
 }
 
@@ -184,9 +194,10 @@ pub(crate) fn describe_syntax_error(file: &str, at: usize) -> Option<String> {
     let (name, value) = line.split_once('=')?;
     let (name, value) = (name.trim(), value.trim());
     let is_typographic = |c: char| "“”„‟‘’‚‛«»″′".contains(c);
-    if value.starts_with(is_typographic) || value.ends_with(is_typographic) {
-        let value = value.trim_matches(is_typographic);
-        return Some(format!("typographic quotes are not valid; use plain quotes: {name} = \"{value}\""));
+    let bare = value.trim_matches(is_typographic);
+    let shown = if names_secret_file(name) && !is_path(Path::new(bare)) { "PATH" } else { bare };
+    if bare != value {
+        return Some(format!("typographic quotes are not valid; use plain quotes: {name} = \"{shown}\""));
     }
     if value.contains('\\') && !value.starts_with('\'') {
         return Some("a value with backslashes, such as a Windows path, needs single quotes".to_owned());
@@ -199,5 +210,5 @@ pub(crate) fn describe_syntax_error(file: &str, at: usize) -> Option<String> {
     // Do not suggest quotes for a numeric setting.
     let error = toml::from_str::<Settings>(&quoted).err();
     let is_text = error.is_none_or(|error| !error.message().contains("invalid type"));
-    is_text.then(|| format!("a string needs quotes: {quoted}"))
+    is_text.then(|| format!("a string needs quotes: {name} = \"{shown}\""))
 }

@@ -55,7 +55,7 @@ pub(crate) enum PeerSecret {
 #[derive(Debug, thiserror::Error)]
 pub enum PeerConfigError {
     /// The secret file is unreadable or invalid.
-    #[error("--peer-secret-file {}: {problem}", path.display())]
+    #[error("--peer-secret-file {}: {problem}", ticketing_inputs::quote_path(path))]
     Secret {
         /// The file's path.
         path: PathBuf,

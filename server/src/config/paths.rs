@@ -7,7 +7,7 @@
 
 use std::path::{Path, PathBuf};
 
-use ticketing_inputs::path_defect;
+use ticketing_inputs::{is_path, names_secret_file, path_defect};
 use tracing::{info, warn};
 
 use super::error::ConfigError;
@@ -83,6 +83,11 @@ pub(super) fn resolve(
     for ((setting, kind, value), (.., overridden)) in paths(settings).into_iter().zip(paths(&mut overriding))
     {
         let Some(value) = value.as_mut().filter(|_| overridden.is_none()) else { continue };
+        // It may be the secret itself, which would look like a path once it is absolute. Reading it fails later.
+        let may_be_secret = names_secret_file(setting) && !value.as_os_str().is_empty() && !is_path(value);
+        if may_be_secret && !base.is_some_and(|base| base.join(&*value).exists()) {
+            continue;
+        }
         let resolved = resolve_one(setting, kind, value, base).map_err(|problem| match file {
             Some(file) => {
                 ConfigError::File { path: file.to_owned(), problem: format!("{setting}: {problem}") }

@@ -8,6 +8,7 @@ use clap::builder::BoolishValueParser;
 use clap::{Args, ValueEnum};
 use serde::de::IntoDeserializer as _;
 use serde::{Deserialize, Deserializer, Serialize};
+use ticketing_inputs::{names_secret_file, quote_path};
 
 pub(super) const NO_IP_ADDRESS: &str =
     "expected an IP address and a port, such as 127.0.0.1:5225 or [::1]:5225; host names are not resolved";
@@ -346,5 +347,9 @@ impl Settings {
 pub(crate) fn texts(settings: &Settings) -> BTreeMap<String, String> {
     let table = toml::Table::try_from(settings).unwrap_or_default();
     let text = |value: toml::Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
-    table.into_iter().map(|(name, value)| (name.replace('-', "_"), text(value))).collect()
+    let entry = |(name, value): (String, _)| {
+        let text = text(value);
+        (name.replace('-', "_"), if names_secret_file(&name) { quote_path(text.as_ref()) } else { text })
+    };
+    table.into_iter().map(entry).collect()
 }

@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use ticketing_inputs::quote_path;
 use ticketing_peer::PairError;
 
 use crate::config::{BadSecret, PeerConfigError};
@@ -11,7 +12,7 @@ use crate::files::ReadFailure;
 #[derive(Debug, thiserror::Error)]
 pub enum CredentialsError {
     /// The client secret file is unreadable or invalid.
-    #[error("--client-secret-file {}: {problem}", path.display())]
+    #[error("--client-secret-file {}: {problem}", quote_path(path))]
     ClientSecret {
         /// The file's path.
         path: PathBuf,
@@ -19,7 +20,7 @@ pub enum CredentialsError {
         problem: BadSecret,
     },
     /// The admin secret file is unreadable or invalid.
-    #[error("--admin-secret-file {}: {problem}", path.display())]
+    #[error("--admin-secret-file {}: {problem}", quote_path(path))]
     Admin {
         /// The file's path.
         path: PathBuf,

@@ -8,7 +8,9 @@ use ticketing_protocol::Key;
 use ticketing_protocol::handshake::digest;
 use toml::Spanned;
 
-use crate::config::file::{TOO_DEEP, abbreviate, describe_syntax_error, excessive_nesting, line_number};
+use crate::config::file::{
+    TOO_DEEP, abbreviate, describe_syntax_error, excessive_nesting, line_number, message_of,
+};
 use crate::policy::credential::{Scope, is_same_san};
 use crate::policy::tenant::{DEFAULT, RESOURCES};
 
@@ -88,7 +90,7 @@ impl Problem {
         };
         let cause = describe_syntax_error(text, at).filter(is_safe).unwrap_or_else(|| {
             let message =
-                error.message().replace("expected u32", "expected a whole number from 0 to 4294967295");
+                message_of(error).replace("expected u32", "expected a whole number from 0 to 4294967295");
             message.replace("expected a sequence", "expected a list in square brackets")
         });
         Self { at, cause }

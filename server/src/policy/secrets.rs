@@ -6,6 +6,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use ticketing_inputs::{is_path, quote_path};
 use ticketing_peer::ReadFile;
 use toml::Spanned;
 
@@ -32,7 +33,9 @@ impl Location<'_> {
     /// The file's path, and the start of an error message about it.
     fn resolve(self, file: &Spanned<PathBuf>) -> (PathBuf, String) {
         let path = self.path.parent().unwrap_or(Path::new("")).join(file.get_ref());
-        let origin = self.describe(file, &path.display().to_string());
+        // Joined to the directory, a secret in the place of its path would have the form of a path.
+        let is_path = path.exists() || is_path(file.get_ref());
+        let origin = self.describe(file, &quote_path(if is_path { &path } else { file.get_ref() }));
         (path, origin)
     }
 

@@ -4,7 +4,7 @@ use std::fs;
 use std::net::TcpListener;
 use std::process::{Command, Output};
 
-use ticketing_test_support::{Raw, Server, binary, free_addr};
+use ticketing_test_support::{Authority, Raw, Server, binary, free_addr};
 
 const SECRET: &str = "a secret of many bytes";
 const SECRET_WORD: &str = "k3Jt9xQ2mZ7wP4vL";
@@ -186,7 +186,7 @@ fn failed_start_reports_its_cause() {
         (2, &[], &[("TICKETING_ADMIN", "127.0.0.1:1,127.0.0.1:2")], &["--admin", "listens on one address"]),
         (2, &["--listen", "0.0.0.0:0"], &[], &["0.0.0.0:0", "--client-secret-file", "--insecure-no-auth"]),
         (2, &["--listen", "[::]:0"], &[], &["[::]:0", "--client-secret-file", "--insecure-no-auth"]),
-        (1, &["--client-secret-file", "no-such-file"], &[], &["--client-secret-file no-such-file"]),
+        (1, &["--client-secret-file", "./no-such-file"], &[], &["--client-secret-file ./no-such-file"]),
         (1, &no_tls, &[], &["--tls-cert", "no-such-chain.pem"]),
         (2, &["--config", "no-such-settings.toml"], &[], &["no-such-settings.toml"]),
         (2, &["--config", &file], &[], &["server.toml", "line 3", "max-hold"]),
@@ -390,6 +390,70 @@ fn a_placeholder_or_a_path_in_a_variable_is_rejected() {
         {
             let (_, log) = server.clone().env(name, value).try_start().unwrap_err();
             assert!(log.contains(&format!("error: {name}: line 1 is")) && !log.contains(value), "{log}");
+        }
+    }
+}
+
+#[test]
+fn a_secret_in_the_place_of_its_path_is_never_quoted() {
+    const MEMBERS: &str = "a=127.0.0.1:1@127.0.0.1:2,b=127.0.0.1:3@127.0.0.1:4,c=127.0.0.1:5@127.0.0.1:6";
+    let (directory, ca) = (tempfile::tempdir().unwrap(), Authority::new());
+    let identity = ca.issue("node", &["127.0.0.1"]);
+    let (cert, pem) = (identity.certificate.to_str().unwrap(), fs::read_to_string(&identity.key).unwrap());
+    let [config, secret] = ["server.toml", "secret"].map(|name| directory.path().join(name));
+    let [config, secret] = [&config, &secret].map(|path| path.to_str().unwrap());
+    fs::write(secret, "wP4vLk3Jt9xQ2mZ7").unwrap();
+    let standalone = "--in-memory --listen 127.0.0.1:0 --admin 127.0.0.1:0 --log-level debug";
+    let node =
+        format!("--cluster {MEMBERS} --slot a --in-memory --peer-listen 127.0.0.1:0 --listen 127.0.0.1:0");
+    let peer_tls = format!("--peer-secret-file {secret} --peer-tls-cert {cert}");
+    let values = [
+        (&*pem, pem.lines().nth(2).unwrap()),
+        (SECRET_WORD, SECRET_WORD),
+        ("/0Zr8m1nT+uV/3xYk7cW2g==", "3xYk7cW2g"),
+        ("1929438249810722816", "1929438249810722816"),
+    ];
+    for (line, setting) in [
+        (standalone.to_owned(), "client-secret-file"),
+        (standalone.to_owned(), "admin-secret-file"),
+        (format!("{standalone} --tls-cert {cert}"), "tls-key"),
+        (format!("{standalone} --admin-secret-file {secret} --admin-tls-cert {cert}"), "admin-tls-key"),
+        (node.clone(), "peer-secret-file"),
+        (format!("{node} {peer_tls}"), "peer-tls-key"),
+        (format!("init --cluster {MEMBERS}"), "peer-secret-file"),
+        (format!("init --cluster {MEMBERS} {peer_tls}"), "peer-tls-key"),
+        ("status --admin 127.0.0.1:1".to_owned(), "admin-secret-file"),
+    ] {
+        let (flag, variable) =
+            (format!("--{setting}"), format!("TICKETING_{}", setting.to_uppercase().replace('-', "_")));
+        for (value, part) in values {
+            let check = |args: &[&str], env: &[(&str, &str)]| {
+                let output = run(&line.split(' ').chain(args.iter().copied()).collect::<Vec<_>>(), env);
+                let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+                let is_explained = ["value hidden", "path of a file", "quotes", "line 1", "Usage:"]
+                    .iter()
+                    .any(|it| text.contains(it));
+                assert!(is_explained && !text.contains(part), "{line} {args:?} {env:?}: {text}");
+            };
+            check(&[&flag, value], &[]);
+            check(&[], &[(&variable, value)]);
+            check(&["--help"], &[(&variable, value)]);
+            for form in ["\"\"\"{}\"\"\"", "{}", "“{}”"] {
+                fs::write(config, format!("{setting} = {}", form.replace("{}", value))).unwrap();
+                check(&["--config", config], &[]);
+            }
+        }
+    }
+    for (value, part) in values {
+        for form in ["\"\"\"{}\"\"\"", "{}", "“{}”"] {
+            let entry = format!(
+                "[credential.web]\ntenant = 'shop'\nacquire = ['shop/']\nsecret_file = {}",
+                form.replace("{}", value)
+            );
+            fs::write(config, format!("tenant.shop.prefixes = ['shop/']\n{entry}")).unwrap();
+            let started = Server::builder().arg("--tenants-file").arg(config).try_start();
+            let log = started.map_or_else(|(_, log)| log, |server| server.log());
+            assert!(log.contains("line 5") && !log.contains(part), "{log}");
         }
     }
 }

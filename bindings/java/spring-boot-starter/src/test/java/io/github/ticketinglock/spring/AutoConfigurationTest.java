@@ -118,7 +118,7 @@ class AutoConfigurationTest {
         "lease=500ms, ticketing.lease",
         "keep=-1s, ticketing.keep",
         "expect-domain=xyz, xyz",
-        "client-secret-file=missing.txt, missing.txt",
+        "client-secret-file=missing/secret.txt, secret.txt",
         "tls-client-cert=web.pem, ticketing.tls-client-key",
         "tls-ca=missing.pem, missing.pem"
     })
