@@ -484,12 +484,13 @@ impl Acquire {
 
     /// A nested `hold` cannot be rejected, because a task that the block has started may wait legitimately.
     fn explain(&self, cause: Cause) -> Cause {
-        let is_nested =
-            || self.params.wait_secs > 0 && self.params.is_hold && self.broker_ref.0.held.has_key(&self.key);
-        match cause {
-            Cause::Timeout(details) if is_nested() => Cause::TimeoutWhileHeld(details),
-            Cause::Deadline if is_nested() => Cause::TimeoutWhileHeld(TimeoutDetails::default()),
-            cause => cause,
+        let has_waited = self.params.wait_secs > 0 && matches!(cause, Cause::Timeout(_) | Cause::Deadline);
+        if !(has_waited && self.params.is_hold && self.broker_ref.0.held.has_key(&self.key)) {
+            cause
+        } else if let Cause::Timeout(details) = cause {
+            Cause::TimeoutWhileHeld(details)
+        } else {
+            Cause::TimeoutWhileHeld(TimeoutDetails::default())
         }
     }
 
@@ -504,7 +505,7 @@ impl Acquire {
             response.close();
             match (response.try_recv(), &self.handle) {
                 (Ok(Response::Granted { .. } | Response::TimedOut(_) | Response::Busy), _) => {
-                    is_orphan = false
+                    is_orphan = false;
                 }
                 (Ok(response), _) => is_orphan |= response.is_unresolved(),
                 // If the session is closed, there is nothing to cancel.
