@@ -368,7 +368,10 @@ fn load_sources(
 
 fn load_secret(secret: Secret, file: Option<PathBuf>) -> Result<Arc<Credential<Vec<u8>>>, Invalid> {
     match file.map(absolute) {
-        None => Ok(Credential::fixed(secret.into_first_line().as_bytes().to_vec())),
+        None => secret
+            .into_first_line()
+            .map(Credential::fixed)
+            .map_err(|error| Invalid::Named(Message::new("invalid `secret`: ").text(error))),
         Some(_) if !secret.is_empty() => {
             Err(Invalid::named("both `secret` and `secret_file` are set: set only one"))
         }

@@ -205,10 +205,6 @@ impl CampaignOptions {
 pub struct Secret(Vec<u8>);
 
 impl Secret {
-    pub(crate) fn as_bytes(&self) -> &[u8] {
-        &self.0
-    }
-
     /// Whether no secret is set.
     pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
@@ -216,12 +212,11 @@ impl Secret {
 
     /// Keeps only the first secret. Servers read one secret per line, so a value from a file or environment
     /// variable may have a line ending, or two secrets during rotation.
-    pub(crate) fn into_first_line(self) -> Self {
+    pub(crate) fn into_first_line(self) -> Result<Vec<u8>, ticketing_inputs::BadSecrets> {
         if !self.0.iter().any(|byte| matches!(byte, b'\n' | b'\r')) {
-            return self;
+            return Ok(self.0);
         }
-        let first = ticketing_inputs::secrets(&self.0).ok().and_then(|secrets| secrets.into_iter().next());
-        first.map_or(self, Self)
+        Ok(ticketing_inputs::secrets(&self.0)?.into_iter().next().unwrap_or_default())
     }
 }
 

@@ -179,7 +179,7 @@ mod tests {
 
     #[test]
     fn the_secret_has_the_precedence_of_the_cli() {
-        let secret = |variables: &[_]| parse(variables).unwrap().secret.as_bytes().to_vec();
+        let secret = |variables: &[_]| parse(variables).unwrap().secret.into_first_line().unwrap();
         assert_eq!(secret(&[("CLIENT_SECRET", SECRET_VALUE)]), SECRET_VALUE.as_bytes());
         assert_eq!(secret(&[("CLIENT_SECRET", SECRET_VALUE), ("CLIENT_SECRET_FILE", "secret")]), b"");
     }

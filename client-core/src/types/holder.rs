@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use ticketing_inputs::escape_invisible;
 use ticketing_protocol::{HolderReport, HolderState};
 
 /// An owned [`HolderReport`].
@@ -38,7 +39,7 @@ impl fmt::Display for Holder {
         };
         if !self.name.is_empty() {
             // Another client chose the name. An invisible character in it could reorder or break a line of the log.
-            write!(f, " by {}", self.name.escape_debug())?;
+            write!(f, " by {}", escape_invisible(&self.name))?;
         } else if condition.is_some() {
             f.write_str(" by an unknown client")?;
         }

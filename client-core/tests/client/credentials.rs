@@ -51,6 +51,13 @@ async fn a_secret_file_is_reread_and_a_damaged_one_falls_back() {
     assert!(authenticates(&server, "the-third-s3cret-of-a-test").await);
 }
 
+#[tokio::test]
+async fn a_secret_with_several_lines_is_checked_like_a_file() {
+    let secret = "[ticketing-production]\nk3Jt9xQ2mZ7wP4vL\n";
+    let error = builder().addresses([UNREACHABLE]).secret(secret).build().unwrap_err().to_string();
+    assert!(error.starts_with("invalid secret: line 1 looks like a title"), "{error}");
+}
+
 #[cfg(unix)]
 #[tokio::test(start_paused = true)]
 async fn a_descriptor_is_read_only_once() {

@@ -100,7 +100,12 @@ fn without_secrets_in_help(command: Command) -> Command {
 
 /// Clap takes a PEM key for an unknown flag, or a second secret for a subcommand, and prints it.
 fn without_file_contents(command: &mut Command, line: &[OsString], error: Error) -> Error {
-    let is_unexpected = matches!(error.kind(), ErrorKind::UnknownArgument | ErrorKind::InvalidSubcommand);
+    let is_flag = |text: &str| {
+        text.starts_with("--") && text.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'-')
+    };
+    let is_typo = matches!(error.get(ContextKind::InvalidArg), Some(ContextValue::String(it)) if is_flag(it));
+    let is_unexpected =
+        !is_typo && matches!(error.kind(), ErrorKind::UnknownArgument | ErrorKind::InvalidSubcommand);
     let misused = line.iter().zip(line.iter().skip(1)).find_map(|(flag, value)| {
         flag.to_str()
             .filter(|flag| flag.starts_with("--") && names_secret_file(flag) && !is_path(Path::new(value)))

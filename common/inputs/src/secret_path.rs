@@ -3,8 +3,9 @@
 
 use std::path::Path;
 
-use crate::doubt::{has_path_form, is_encoded};
+use crate::doubt::has_path_form;
 use crate::env_file::{unquote, without_comment};
+use crate::secrets::MIN_SECRET_BYTES;
 
 const HIDDEN: &str = "(value hidden, because it may be a secret instead of a path)";
 
@@ -21,8 +22,16 @@ pub fn names_secret_file(setting: &str) -> bool {
 pub fn is_path(value: &Path) -> bool {
     let text = value.to_string_lossy();
     let text = unquote(without_comment(&text));
-    // Two secrets in base64 can resemble a path with a space.
-    value.symlink_metadata().is_ok() || has_path_form(text) && !text.split_whitespace().all(is_encoded)
+    // Base64 has slashes, so a secret can resemble a path, and two of them a path with a space.
+    value.symlink_metadata().is_ok() || has_path_form(text) && !text.split_whitespace().all(is_base64)
+}
+
+fn is_base64(text: &str) -> bool {
+    let digits = text.trim_end_matches('=');
+    let is_padded = digits != text;
+    text.len() >= MIN_SECRET_BYTES
+        && digits.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"+/".contains(&byte))
+        && (is_padded || !has_path_form(text))
 }
 
 /// Returns the value for a message if it [is a path](is_path), and otherwise a note in its place.

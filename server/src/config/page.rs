@@ -53,10 +53,10 @@ Each of these is an error that names the line:
 * the path of an existing file, or any text with the form of a path, such as `/run/secrets/lock` or `secrets/client-secret`
 * words next to another secret, such as the title `[ticketing-production]`
 
-The output of `openssl rand -hex 32` or `openssl rand -base64 32` is always valid.
-
 The server does not start with such a file. A reload skips it, and keeps its previous version. At startup, a tenant's file disables only its credential.
 The server accepts a secret with quotes or a `NAME=` prefix, and logs a warning.
+
+Generate secrets with `openssl rand -hex 32`. About one in 4,000 base64 secrets of only 16 bytes resembles words by chance, and is rejected next to another secret.
 ";
 
 const TABLE_HEAD: &str = "| Flag | Environment | Default | Description |\n| --- | --- | --- | --- |\n";

@@ -47,9 +47,9 @@ fn invalid_cluster_settings_are_rejected() {
     assert!(log.contains("--slot"), "{log}");
     assert!(rejected(&all[..4]).contains("--peer-secret-file"));
     assert!(rejected(&[&all[..2], &all[4..]].concat()).contains("--slot"));
-    std::fs::write(secret, "short").unwrap();
+    std::fs::write(secret, "k3Jt9").unwrap();
     let log = rejected(&all);
-    assert!(log.contains("at least 16") && !log.contains("short"), "{log}");
+    assert!(log.contains("at least 16") && !log.contains("k3Jt9"), "{log}");
     std::fs::remove_file(secret).unwrap();
     assert!(rejected(&all).contains(secret));
 }
