@@ -76,7 +76,7 @@ pub(crate) fn guessable(line: &str, is_one_of_several: bool) -> Option<&'static 
 pub(crate) fn is_encoded(text: &str) -> bool {
     let digits = text.trim_end_matches('=');
     let is_base64 = digits.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"+/".contains(&byte));
-    let is_padded = digits != text && text.len().is_multiple_of(4);
+    let is_padded = matches!(text.len() - digits.len(), 1 | 2) && text.len().is_multiple_of(4);
     let is_long = text.len() >= 2 * MIN_SECRET_BYTES && !has_path_form(text);
     text.len() >= MIN_SECRET_BYTES
         && (text.bytes().all(|byte| byte.is_ascii_hexdigit()) || is_base64 && (is_padded || is_long))
