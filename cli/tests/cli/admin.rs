@@ -411,8 +411,8 @@ fn admin_commands_authenticate_with_the_admin_secret() {
         operator().env("TICKETING_ADMIN_SECRET_FILE", &secret).run_with(args).expect(0);
     }
     operator().run_with(["show", ""]).expect(64);
-    let missing = operator().run_with(["ls", "--admin-secret-file", "missing"]).expect(64);
-    assert!(missing.stderr.contains("--admin-secret-file missing"), "{}", missing.stderr);
+    let missing = operator().run_with(["ls", "--admin-secret-file", "./missing"]).expect(64);
+    assert!(missing.stderr.contains("--admin-secret-file ./missing"), "{}", missing.stderr);
 }
 
 #[test]
@@ -458,7 +458,7 @@ fn admin_commands_derive_their_password_from_the_client_secret() {
     ] {
         operator().env(name, value).run_with(["ls"]).expect(0);
     }
-    let unreadable = operator().run_with(["ls", "--secret-file", "missing"]).expect(110);
-    assert!(unreadable.stderr.contains("client secret file missing"), "{unreadable:?}");
+    let unreadable = operator().run_with(["ls", "--secret-file", "./missing"]).expect(110);
+    assert!(unreadable.stderr.contains("client secret file ./missing"), "{unreadable:?}");
     operator().run_with(["status", "--secret-file", "missing"]).expect(0);
 }

@@ -7,7 +7,7 @@
 
 use std::path::{Path, PathBuf};
 
-use ticketing_inputs::{is_path, names_secret_file, path_defect};
+use ticketing_inputs::{is_path, names_secret_file, path_defect, quote_path};
 use tracing::{info, warn};
 
 use super::error::ConfigError;
@@ -84,14 +84,19 @@ pub(super) fn resolve(
     {
         let Some(value) = value.as_mut().filter(|_| overridden.is_none()) else { continue };
         // It may be the secret itself, which would look like a path once it is absolute. Reading it fails later.
-        let may_be_secret = names_secret_file(setting) && !value.as_os_str().is_empty() && !is_path(value);
-        if may_be_secret && !base.is_some_and(|base| base.join(&*value).exists()) {
+        let may_be_secret = names_secret_file(setting) && !is_path(value);
+        let is_invalid = matches!(value.as_os_str().as_encoded_bytes().first(), None | Some(b'~' | b'$'));
+        if may_be_secret && !is_invalid && !base.is_some_and(|base| base.join(&*value).exists()) {
             continue;
         }
         let resolved = resolve_one(setting, kind, value, base).map_err(|problem| match file {
             Some(file) => {
                 ConfigError::File { path: file.to_owned(), problem: format!("{setting}: {problem}") }
             }
+            None if may_be_secret => ConfigError::File {
+                path: quote_path(value).into(),
+                problem: format!("--{setting}: {problem}"),
+            },
             None => ConfigError::File {
                 path: value.to_string_lossy().replace(char::is_control, "").into(),
                 problem: format!("--{setting}: {problem}"),
@@ -144,7 +149,7 @@ fn resolve_one(
         ));
     }
     if is_unexpanded {
-        return Err(format!("`{first}` is not expanded in {}: set an absolute path", value.display()));
+        return Err(format!("`{first}` is not expanded: set an absolute path"));
     }
     let warning = match path_defect(&value.to_string_lossy()) {
         None => None,

@@ -400,12 +400,13 @@ fn a_secret_in_the_place_of_its_path_is_never_quoted() {
     let (directory, ca) = (tempfile::tempdir().unwrap(), Authority::new());
     let identity = ca.issue("node", &["127.0.0.1"]);
     let (cert, pem) = (identity.certificate.to_str().unwrap(), fs::read_to_string(&identity.key).unwrap());
-    let [config, secret] = ["server.toml", "secret"].map(|name| directory.path().join(name));
-    let [config, secret] = [&config, &secret].map(|path| path.to_str().unwrap());
+    let [config, secret, data] = ["server.toml", "secret", "data"].map(|name| directory.path().join(name));
+    let [config, secret, data] = [&config, &secret, &data].map(|path| path.to_str().unwrap());
     fs::write(secret, "wP4vLk3Jt9xQ2mZ7").unwrap();
     let standalone = "--in-memory --listen 127.0.0.1:0 --admin 127.0.0.1:0 --log-level debug";
-    let node =
-        format!("--cluster {MEMBERS} --slot a --in-memory --peer-listen 127.0.0.1:0 --listen 127.0.0.1:0");
+    let node = format!(
+        "--cluster {MEMBERS} --slot a --data-dir {data} --peer-listen 127.0.0.1:0 --listen 127.0.0.1:0"
+    );
     let peer_tls = format!("--peer-secret-file {secret} --peer-tls-cert {cert}");
     let values = [
         (&*pem, pem.lines().nth(2).unwrap()),
