@@ -227,7 +227,7 @@ async fn a_secret_that_should_have_been_replaced_gains_nothing() {
     ] {
         let node = Node::new();
         let credentials = node.start().unwrap();
-        node.write("tenants", policy.replace("secret_file = 'shop'", "secret_file = 'missing'"));
+        node.write("tenants", policy.replace("secret_file = 'shop'", "secret_file = './missing'"));
         assert!(reload(&credentials).await.contains("missing"));
         let rights = node.client(&credentials, &secret("shop")).map(|credential| {
             ["shop/a/1", "shop/a/2", "shop/b/1"].map(|key| credential.may(Right::Acquire, key.as_bytes()))
