@@ -86,6 +86,8 @@ impl Record {
             busy: true,
             dense,
             lost_grants: ledger.lost_grants(),
+            // The ledger identifies each such grant, and includes it above.
+            expirations: 0,
             drift_ppm: DRIFT_PPM,
         };
         check(&self.history, &rules)

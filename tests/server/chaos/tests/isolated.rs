@@ -160,10 +160,10 @@ fn an_isolated_leader_has_bounded_memory() {
     // The clients could not reach any other node.
     let late = Some(25 * SECOND + u64::try_from(start.elapsed().as_nanos()).unwrap());
     let history = running.finish();
-    let lost_grants = cluster.lost_grants();
+    let (lost_grants, expirations) = cluster.lost_and_expired();
     check_history(
         &history,
-        &Rules { dense: true, lost_grants, late_answer: late, late_expiry: late, ..rules() },
+        &Rules { dense: true, lost_grants, expirations, late_answer: late, late_expiry: late, ..rules() },
     );
     wait_converged(&cluster);
 }

@@ -108,7 +108,8 @@ fn finish_and_check(running: Running, cluster: &Cluster) -> Summary {
 #[track_caller]
 fn finish_and_check_dense(running: Running, cluster: &Cluster) -> Summary {
     let history = running.finish();
-    let all = Rules { dense: true, lost_grants: cluster.lost_grants(), ..rules() };
+    let (lost_grants, expirations) = cluster.lost_and_expired();
+    let all = Rules { dense: true, lost_grants, expirations, ..rules() };
     let summary = check_history(&history, &all);
     wait_converged(cluster);
     summary

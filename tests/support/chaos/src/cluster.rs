@@ -500,10 +500,13 @@ impl Cluster {
         Some(self.status_response(host)?.waiters.in_log)
     }
 
-    /// The total of `ticketing_lost_grants_total` over all nodes.
+    /// The totals of [`Node::lost_and_expired`] over all nodes.
     #[must_use]
-    pub fn lost_grants(&self) -> u64 {
-        self.nodes.iter().map(Node::lost_grants).sum()
+    pub fn lost_and_expired(&self) -> (u64, u64) {
+        self.nodes
+            .iter()
+            .map(Node::lost_and_expired)
+            .fold((0, 0), |sum, node| (sum.0 + node.0, sum.1 + node.1))
     }
 
     /// The HTTP status and body of an admin response, or `None` if the node does not respond.

@@ -18,8 +18,8 @@ pub struct Node {
     location: Location,
     builder: ServerBuilder,
     server: Option<Server>,
-    /// The lost grants counted by earlier processes.
-    lost_grants: u64,
+    /// The counts of earlier processes.
+    lost_and_expired: (u64, u64),
 }
 
 impl Node {
@@ -31,7 +31,7 @@ impl Node {
             Some(netns) => builder.netns(netns),
             None => builder,
         };
-        Self { location, builder, server: None, lost_grants: 0 }
+        Self { location, builder, server: None, lost_and_expired: (0, 0) }
     }
 
     /// Starts a process and waits until it is listening. The in-memory state of an earlier process is
@@ -53,7 +53,7 @@ impl Node {
 
     /// Kills the process with SIGKILL.
     pub fn kill(&mut self) {
-        self.lost_grants = self.lost_grants();
+        self.lost_and_expired = self.lost_and_expired();
         if let Some(server) = self.server.take() {
             server.kill();
         }
@@ -67,7 +67,7 @@ impl Node {
 
     /// Sends SIGTERM and waits for a graceful exit.
     pub fn stop(&mut self) {
-        self.lost_grants = self.lost_grants();
+        self.lost_and_expired = self.lost_and_expired();
         if let Some(mut server) = self.server.take() {
             server.signal(Signal::TERM);
             let status = server.wait_exit();
@@ -116,15 +116,15 @@ impl Node {
         self.server.as_ref().expect("a running server")
     }
 
-    /// The total of `ticketing_lost_grants_total` over this node's processes, omitting any that did not
-    /// respond.
+    /// The totals of `ticketing_lost_grants_total` and `ticketing_expirations_total` over this node's
+    /// processes, omitting any that did not respond.
     #[must_use]
-    pub fn lost_grants(&self) -> u64 {
+    pub fn lost_and_expired(&self) -> (u64, u64) {
         let page = self.admin("/metrics").map_or_else(String::new, |(_, page)| page);
-        let counted = metric(&page, "ticketing_lost_grants_total").unwrap_or_default();
-        #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss)] // The metric is a counter.
-        let counted = counted as u64;
-        self.lost_grants + counted
+        #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss)] // The metrics are counters.
+        let count = |name| metric(&page, name).unwrap_or_default() as u64;
+        let (lost, expired) = self.lost_and_expired;
+        (lost + count("ticketing_lost_grants_total"), expired + count("ticketing_expirations_total"))
     }
 
     /// Sends an admin request from the node's own host, so that partitions do not affect it. Returns the

@@ -32,7 +32,7 @@ pub enum Rule {
     UniqueToken,
     /// An acquire invoked after a grant was observed gets a higher token.
     TokenOrder,
-    /// Every gap in the tokens is explained by an indeterminate acquire.
+    /// Every gap in the tokens is explained by a grant that its client may not have received.
     TokenGap,
     /// The holders of a key never outnumber the smallest of their limits.
     Exclusion,

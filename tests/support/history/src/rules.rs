@@ -34,6 +34,9 @@ pub struct Rules {
     /// reconnects may be granted the key again, and then no client observes the first token. Add
     /// the grants that campaigns gave up before they queued again.
     pub lost_grants: u64,
+    /// The number of leases that the service counted as expired. One may belong to a grant that its
+    /// client never received, and whose acquire therefore failed.
+    pub expirations: u64,
     /// The maximum drift between client and server clocks, in parts per million.
     pub drift_ppm: u32,
 }
@@ -41,6 +44,14 @@ pub struct Rules {
 impl Default for Rules {
     fn default() -> Self {
         let late = Some(15 * SECOND);
-        Self { late_answer: late, late_expiry: late, busy: false, dense: true, lost_grants: 0, drift_ppm: 0 }
+        Self {
+            late_answer: late,
+            late_expiry: late,
+            busy: false,
+            dense: true,
+            lost_grants: 0,
+            expirations: 0,
+            drift_ppm: 0,
+        }
     }
 }

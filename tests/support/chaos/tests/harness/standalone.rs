@@ -127,8 +127,10 @@ fn cut_and_heal(network: &Network) {
     }
     running.wait_granted(300, 2 * TIMEOUT);
     let history = running.finish();
-    // A waiter that reattaches after its grant gets a new token, and never sees the first one.
-    let rules = Rules { late_answer: Some(20 * SECOND), lost_grants: node.lost_grants(), ..Rules::default() };
+    // A waiter that reattaches after its grant gets a new token, and never sees the first one. If that
+    // grant has expired, the waiter times out.
+    let (lost_grants, expirations) = node.lost_and_expired();
+    let rules = Rules { late_answer: Some(20 * SECOND), lost_grants, expirations, ..Rules::default() };
     let summary = check_history(&history, &rules);
     assert!(summary.indeterminate > 0, "{summary:?}");
 }

@@ -26,8 +26,11 @@ impl Example {
     }
 
     pub(crate) fn violated(&self) -> Vec<Rule> {
-        let rules = Rules { dense: false, ..Rules::default() };
-        let mut rules: Vec<Rule> = check(&self.0, &rules).iter().map(|violation| violation.rule).collect();
+        self.violated_under(&Rules { dense: false, ..Rules::default() })
+    }
+
+    pub(crate) fn violated_under(&self, rules: &Rules) -> Vec<Rule> {
+        let mut rules: Vec<Rule> = check(&self.0, rules).iter().map(|violation| violation.rule).collect();
         rules.dedup();
         rules
     }

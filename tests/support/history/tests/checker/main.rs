@@ -4,6 +4,7 @@
 mod bugs;
 mod elections;
 mod example;
+mod gaps;
 mod mutations;
 mod scale;
 mod scenario;

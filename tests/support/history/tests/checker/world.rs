@@ -58,6 +58,7 @@ impl Setting {
             busy: self.outage > 0,
             dense: true,
             lost_grants: 0,
+            expirations: 0,
             drift_ppm: 0,
         }
     }
