@@ -70,6 +70,8 @@ ticketing_engine::faults! {
     LongRestoreCountsAsHung,
     /// A vote that a node has learned of from a rejected pre-vote restarts its election timeout.
     ReportedVoteCountsAsContact,
+    /// A leader confirms its leadership without contacting a follower.
+    ConfirmsWithoutProbes,
 }
 
 /// Whether [`Fault::SendsLateGrants`] is active. The server's driver implements it.

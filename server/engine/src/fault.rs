@@ -127,6 +127,10 @@ faults! {
     RenewsBySlot,
     /// A new leader ends a long deferral with its current lease.
     RestoreShortensDeferrals,
+    /// A new leader restores a deferral only if no other grant is newer.
+    RestoresOnlyNewestDeferrals,
+    /// A grant whose release is deferred can be adopted.
+    AdoptsDeferredGrants,
     /// A new share's generation is the token of the oldest current share.
     GenerationFollowsOldest,
     /// An attach by the holder of a share adds a second share.

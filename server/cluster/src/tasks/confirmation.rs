@@ -47,7 +47,7 @@ async fn confirm(inner: &Inner, running: &Running, term: u64) -> bool {
     let mut probes: FuturesUnordered<_> =
         followers.into_iter().map(|&node| acknowledgement(inner, running, node, term)).collect();
     let mut acknowledged = BTreeSet::from([running.node]);
-    while !is_quorum(&voters, |node| acknowledged.contains(node)) {
+    while !fault!(ConfirmsWithoutProbes) && !is_quorum(&voters, |node| acknowledged.contains(node)) {
         let Some(node) = probes.next().await else { return false };
         acknowledged.insert(node);
     }

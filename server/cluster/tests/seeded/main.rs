@@ -57,6 +57,7 @@ const fn expected(fault: Fault) -> Option<(Scenario, Rule)> {
         | Fault::ElectionCountsAsLoss
         | Fault::OneFollowerCountsAsProgress
         | Fault::LongRestoreCountsAsHung
+        | Fault::ConfirmsWithoutProbes
         | Fault::ReadsUptimeBeforeRecovery => return None,
     })
 }

@@ -276,7 +276,8 @@ impl Engine {
         // Descending, because a B-tree searches each node from its lowest key.
         for Marker { token, place, further_secs } in markers.into_iter().rev() {
             progress.step();
-            while grants.pop_if(|held| held.token > token).is_some() {}
+            while !fault!(RestoresOnlyNewestDeferrals) && grants.pop_if(|held| held.token > token).is_some() {
+            }
             if let Some(held) = grants.pop_if(|held| held.token == token)
                 && let Some(grant) = self.locks.grant_mut(held.id)
             {

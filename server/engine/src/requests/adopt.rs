@@ -37,7 +37,8 @@ impl Engine {
     fn adoptable(&self, Adoption { token, owner, .. }: Adoption, key: &[u8]) -> Option<GrantId> {
         let id = self.locks.find_grant(key, token)?;
         // An uncommitted grant has no lease timer, and no client has received its token.
-        let is_held = self.locks.grant(id)?.lease.is_some() && self.deferrals.get(id).is_none();
+        let is_held = self.locks.grant(id)?.lease.is_some()
+            && (self.deferrals.get(id).is_none() || fault!(AdoptsDeferredGrants));
         // An owner identifies one grant, and a verify may have guaranteed that it never gets one.
         let is_waiting = self.waiters.of_owner(owner, self.locks.lock_of(id)?).next().is_some();
         (is_held && !is_waiting && !self.tombstones.contains(owner, key)).then_some(id)

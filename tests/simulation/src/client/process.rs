@@ -97,6 +97,12 @@ impl Client {
         self.spawn(Tenant::Default, move |worker| worker.run_forced_adoption(limit, slot));
     }
 
+    /// Starts an acquire that defers its release, and then tries to adopt its grant.
+    pub(crate) fn start_deferred_adoption(&self, ctx: &mut Context, limit: u16) {
+        ctx.default_holds += 1;
+        self.spawn(Tenant::Default, move |worker| worker.run_deferred_adoption(limit));
+    }
+
     pub(crate) fn start_probe(&self) {
         self.spawn(Tenant::Default, Worker::probe);
     }

@@ -75,6 +75,8 @@ pub(crate) struct Server {
     waiting_since: Option<Time>,
     /// The last commit or proposal, while a batch is in flight.
     pub(crate) committing_since: Option<Time>,
+    /// The rejection of a try-lock is waiting for a quorum to confirm the leader.
+    pub(crate) awaits_confirmation: bool,
     /// The last proposal. Few batches are in flight, so proposals stop soon after commits do.
     pub(crate) proposed_at: Time,
     /// The next iteration of a leader's driver blocks its thread for this long.

@@ -89,6 +89,8 @@ impl Interceptor for Tap {
                 server.queues.settle(&mut ctx.ledger, (now(), ready));
             }
             server.stats = (decider.stats(), decider.pending());
+            server.awaits_confirmation =
+                decider.leading().is_some_and(|engine| engine.pending_rounds().is_some());
             server.turns += 1;
             // Earlier decisions may still be pending, and later responses for the same key wait for them.
             let is_settled = decider.pending() == 0;

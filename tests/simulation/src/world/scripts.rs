@@ -200,6 +200,12 @@ pub enum Script {
     OutageWithOneAddress,
     /// The leader pauses for longer than a joining node waits for it.
     LeaderlessJoin,
+    /// A try-lock of a held key reaches a leader that has just been isolated, and so cannot confirm a rejection.
+    IsolatedTryLock,
+    /// A client tries to adopt a grant whose release is deferred.
+    DeferredAdoption,
+    /// The leader crashes during a minimum hold that outlasts a lease, while older and newer grants exist.
+    MinimumAmongGrants,
 }
 
 const READER: ScriptedAcquire = ScriptedAcquire {
@@ -217,7 +223,10 @@ const LONG: ScriptedAcquire =
 
 impl Script {
     /// The scripts that last minutes, end the cluster or need an idle one, and therefore run only on request.
-    pub const LONG: [Self; 25] = [
+    pub const LONG: [Self; 28] = [
+        Self::MinimumAmongGrants,
+        Self::DeferredAdoption,
+        Self::IsolatedTryLock,
         Self::LeaderlessJoin,
         Self::OutageWithOneAddress,
         Self::MissedElection,
@@ -332,6 +341,7 @@ impl Script {
                 | Self::MissedElection
                 | Self::LeaderlessJoin
                 | Self::LongMinimum
+                | Self::MinimumAmongGrants
         ) {
             plan.nodes = 3;
         } else if matches!(
@@ -450,6 +460,9 @@ impl World {
             Script::LeaderlessJoin => self.leaderless_join(leader),
             Script::MissedElection => self.missed_election(),
             Script::OutageWithOneAddress => self.outage_with_one_address(leader),
+            Script::IsolatedTryLock => self.isolated_try_lock(leader),
+            Script::DeferredAdoption => self.deferred_adoption(),
+            Script::MinimumAmongGrants => self.minimum_among_grants(leader),
         }
     }
 
@@ -457,6 +470,17 @@ impl World {
         [WRITER.limit, READER.limit].into_iter().try_for_each(|limit| {
             client::with(0, |ctx, client| client.start_forced_adoption(ctx, limit, leader));
             self.expect("the adopter releases the lock", 5 * SECOND, |_| partitions::have_holds_returned())
+        })
+    }
+
+    /// The ledger requires that the minimum still ends on time.
+    fn deferred_adoption(&mut self) -> Step {
+        [WRITER.limit, READER.limit].into_iter().try_for_each(|limit| {
+            client::with(0, |ctx, client| client.start_deferred_adoption(ctx, limit));
+            self.expect("the adoption returns", 2 * SECOND, |_| partitions::have_holds_returned())?;
+            self.expect("the minimum ends", 7 * SECOND, |_| {
+                context::with(|ctx| ctx.ledger.pending_deferrals() == 0)
+            })
         })
     }
 

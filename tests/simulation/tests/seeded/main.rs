@@ -40,6 +40,8 @@ const fn script(bug: Bug) -> Option<Script> {
         Engine(Fault::NewLeaderRestartsWaits) => Script::Maintenance,
         Engine(Fault::RestoresOldDeadline) => Script::LongWait,
         Engine(Fault::RestoreShortensDeferrals) => Script::LongMinimum,
+        Engine(Fault::RestoresOnlyNewestDeferrals) => Script::MinimumAmongGrants,
+        Engine(Fault::AdoptsDeferredGrants) => Script::DeferredAdoption,
         Engine(Fault::LimitChangeIsNotLogged) => Script::LoweredLimit,
         Engine(Fault::RestoresUnclaimedAsDelivered) => Script::DeadWaiter,
         Engine(Fault::VerifyKeepsReservation | Fault::RevokesVerifiedGrants) => Script::VerifiedGrant,
@@ -67,6 +69,7 @@ const fn script(bug: Bug) -> Option<Script> {
         Cluster(ClusterFault::ElectionCountsAsLoss) => Script::SlowTransfer,
         Cluster(ClusterFault::OneFollowerCountsAsProgress) => Script::NarrowMajority,
         Cluster(ClusterFault::LongRestoreCountsAsHung) => Script::LongRestore,
+        Cluster(ClusterFault::ConfirmsWithoutProbes) => Script::IsolatedTryLock,
         // Neither script loses power.
         Cluster(
             ClusterFault::AcknowledgesBeforeSync | ClusterFault::VotesBeforeSync | ClusterFault::SkipsWalSync,
@@ -88,7 +91,12 @@ const fn feature(bug: Bug) -> Option<(Mix, &'static str)> {
             (Mix::Tenants, "Healthy holder")
         }
         Bug::Engine(Fault::RestoreForgetsUsage | Fault::QuotaLeaks) => (Mix::Tenants, "Quota"),
-        Bug::Engine(Fault::RestoreShortensDeferrals) => (Mix::Basic, "Minimum hold"),
+        Bug::Engine(
+            Fault::RestoreShortensDeferrals
+            | Fault::RestoresOnlyNewestDeferrals
+            | Fault::AdoptsDeferredGrants,
+        ) => (Mix::Basic, "Minimum hold"),
+        Bug::Cluster(ClusterFault::ConfirmsWithoutProbes) => (Mix::Basic, "Hold"),
         Bug::Engine(Fault::SnapshotsDropHoldTimes) => (Mix::Basic, "Snapshot"),
         Bug::Cluster(ClusterFault::RetainsLogForSlowFollower) => (Mix::Basic, "Memory"),
         Bug::Cluster(

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use ticketing::{AcquireOptions, ErrorKind, PortableGrant, Ticket};
+use ticketing::{AcquireOptions, ErrorKind, PortableGrant, Ticket, TicketError};
 use ticketing_history::Outcome;
 use tokio::time::sleep;
 
@@ -19,6 +19,8 @@ static DETACHED: Mutex<VecDeque<(u8, PortableGrant)>> = Mutex::new(VecDeque::new
 
 /// Older grants have expired.
 const MAX_DETACHED: usize = 4;
+
+const SCRIPTED_LEASE: Duration = Duration::from_secs(30);
 
 fn detached() -> MutexGuard<'static, VecDeque<(u8, PortableGrant)>> {
     DETACHED.lock().unwrap_or_else(PoisonError::into_inner)
@@ -43,14 +45,34 @@ impl Worker {
             .map(|(_, grant)| grant)
     }
 
-    /// Adopts its own grant. A forced release of the old token must then be rejected, and leave the lock held.
-    pub(in crate::client) async fn run_forced_adoption(self, limit: u16, slot: u8) {
-        let lease = Duration::from_secs(30);
-        let options = AcquireOptions { wait: lease, lease, min_remaining: None };
+    async fn acquire_free_key(&self, limit: u16) -> Ticket {
+        let options = AcquireOptions { wait: SCRIPTED_LEASE, lease: SCRIPTED_LEASE, min_remaining: None };
         let ticket = self.broker.acquire_with("script", options).limit(limit).await.expect("a free key");
         self.accept_hidden(&ticket);
-        let grant = ticket.into_grant();
-        let ticket = self.try_adopt(&grant, lease).await.expect("a current grant");
+        ticket
+    }
+
+    /// Defers a release, and then tries to adopt that grant. An adopter would repeat work that has finished.
+    pub(in crate::client) async fn run_deferred_adoption(self, limit: u16) {
+        let ticket = self.acquire_free_key(limit).await;
+        let grant = ticket.grant();
+        self.release_after_minimum(ticket).await;
+        let result = self.broker.adopt(&grant, SCRIPTED_LEASE).await;
+        self.with(|ctx, _| {
+            ctx.default_holds -= 1;
+            if !result.as_ref().is_err_and(TicketError::is_not_held) {
+                ctx.ledger
+                    .fail("Minimum hold", format!("the adoption of a finished grant returned {result:?}"));
+            } else if !(ctx.ledger.is_deferred(grant.token) && ctx.ledger.is_held(grant.token)) {
+                ctx.ledger.fail("Liveness", format!("the release of {} is not deferred", grant.token));
+            }
+        });
+    }
+
+    /// Adopts its own grant. A forced release of the old token must then be rejected, and leave the lock held.
+    pub(in crate::client) async fn run_forced_adoption(self, limit: u16, slot: u8) {
+        let grant = self.acquire_free_key(limit).await.into_grant();
+        let ticket = self.try_adopt(&grant, SCRIPTED_LEASE).await.expect("a current grant");
         let outcome = force_release(&grant.key, grant.token, slot).await;
         assert_eq!(outcome, Some(Outcome::NotHeld { retried: false }));
         // The history's checker would treat an immediate release as concurrent with that request.

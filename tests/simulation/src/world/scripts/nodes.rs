@@ -2,6 +2,8 @@
 
 use ticketing_kernel::{self as kernel, ConnId};
 
+use super::elections::grants;
+use super::partitions::{UNTIL_REPAIR, have_holds_returned};
 use super::{READER, WRITER};
 use crate::client::{self, ScriptedAcquire};
 use crate::context;
@@ -131,6 +133,29 @@ impl World {
         self.down_until.clear();
         self.expect_service(2 * SECOND)?;
         self.pass(2 * SECOND)
+    }
+
+    /// A new leader must match each deferral with its grant. The permanent holders have older tokens and, after their
+    /// renewals, newer leases. The ledger requires that no minimum ends early.
+    pub(super) fn minimum_among_grants(&mut self, leader: u8) -> Step {
+        // Just above the longest lease, which would otherwise cover the minimum.
+        let minimum = 260 * SECOND;
+        let (granted, deferrals) = (grants(), || context::with(|ctx| ctx.ledger.pending_deferrals()));
+        for (key, other) in [("first", ScriptedAcquire { key: "shared", ..READER }), ("second", WRITER)] {
+            client::with(0, |ctx, client| client.start_min_hold(ctx, key, minimum));
+            self.expect("the hold returns", 3 * SECOND, |_| have_holds_returned())?;
+            self.acquire(1, other)?;
+        }
+        self.pass(2 * SECOND)?;
+        self.expect("a grant follows each deferral", 0, |_| deferrals() == 2 && grants() >= granted + 4)?;
+        self.crash(Endpoint::Node(leader), Crash::Process, UNTIL_REPAIR);
+        self.expect_successor(leader, 8 * SECOND)?;
+        // Two idle nodes are cheap to simulate.
+        self.kill_clients(UNTIL_REPAIR);
+        // A leader that has lost a deferral removes its marker at once, but the lease expires only later.
+        self.pass(minimum + 2 * SECOND)?;
+        self.expect("both minimums have ended", 0, |_| deferrals() == 0)?;
+        self.repair()
     }
 
     pub(super) fn maintenance(&mut self) -> Step {

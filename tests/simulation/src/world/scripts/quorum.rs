@@ -7,7 +7,7 @@ use ticketing_cluster::{Cluster, Degradation, Quorum};
 use ticketing_kernel::Pid;
 use tokio::time::sleep;
 
-use super::partitions::UNTIL_REPAIR;
+use super::partitions::{UNTIL_REPAIR, have_holds_returned};
 use super::{ScriptedAcquire, WRITER};
 use crate::time::{MILLISECOND, SECOND, Time};
 use crate::world::faults::Crash;
@@ -131,6 +131,20 @@ impl World {
         }
         self.expect("all holds return", 20 * SECOND, |_| context::with(|ctx| ctx.default_holds == 0))?;
         self.pass(25 * SECOND)
+    }
+
+    /// The successor releases the key, so a rejection by the isolated leader could be stale. The caller reaches no other
+    /// node, and must not skip its job.
+    pub(super) fn isolated_try_lock(&mut self, leader: u8) -> Step {
+        self.acquire(0, ScriptedAcquire { hold: SECOND, ..WRITER })?;
+        self.isolate_with_client(leader, UNTIL_REPAIR);
+        let options = HoldOptions::default().with_wait(Duration::ZERO);
+        client::with(1, |ctx, client| client.start_hold_in_outage(ctx, vec![WRITER.key.into()], options));
+        self.expect("the rejection waits for a confirmation", SECOND / 2, |_| {
+            server::with(leader, |_, node| node.server.awaits_confirmation)
+        })?;
+        self.expect("the try-lock returns", 30 * SECOND, |_| have_holds_returned())?;
+        self.repair()
     }
 
     fn expect_reports(&mut self, nodes: &[Endpoint], limit: Time) -> Step {

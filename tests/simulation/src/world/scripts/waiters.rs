@@ -103,7 +103,7 @@ impl World {
         Ok(())
     }
 
-    fn isolate_with_client(&mut self, leader: u8, lasts: Time) {
+    pub(super) fn isolate_with_client(&mut self, leader: u8, lasts: Time) {
         let isolated = [Endpoint::Node(leader), Endpoint::Client(1)];
         let others: Vec<_> = self.endpoints().into_iter().filter(|it| !isolated.contains(it)).collect();
         self.cut(between(&isolated, &others), lasts);
