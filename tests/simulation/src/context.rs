@@ -36,6 +36,8 @@ pub(crate) struct Context {
     /// By client.
     pub(crate) availability: BTreeMap<u8, Availability>,
     pub(crate) leader_paused_at: Time,
+    /// When a leader last started to serve.
+    pub(crate) epoch_started_at: Time,
     /// The last time at which the cluster had been without a running leader for longer than any election takes.
     pub(crate) leaderless_at: Time,
     /// Faults and their effects have ended, so every new request must get a response.
@@ -60,6 +62,8 @@ pub(crate) struct Context {
     pub(crate) partial_member_lists: u32,
     /// Acquires that were indeterminate because their grant expired during a leader change.
     pub(crate) grants_expired_in_flight: u32,
+    /// Calls of `hold` whose wait elapsed before they could reattach to a new leader.
+    pub(crate) waits_ended_in_leader_change: u32,
     /// The owners of all chained acquires.
     pub(crate) links: BTreeSet<u64>,
     /// Grants of chained acquires that a client found with a verify.
@@ -91,6 +95,7 @@ pub(crate) fn start(plan: Plan, random: Random) {
             record: Record::default(),
             availability: BTreeMap::new(),
             leader_paused_at: 0,
+            epoch_started_at: 0,
             leaderless_at: 0,
             fair: false,
             forbids_errors: false,
@@ -103,6 +108,7 @@ pub(crate) fn start(plan: Plan, random: Random) {
             last_response: None,
             partial_member_lists: 0,
             grants_expired_in_flight: 0,
+            waits_ended_in_leader_change: 0,
             links: BTreeSet::new(),
             recovered_links: 0,
             default_holds: 0,

@@ -79,6 +79,10 @@ impl Client {
         self.spawn(Tenant::Default, |worker| worker.run_default_hold(key, SECOND, min_hold / SECOND));
     }
 
+    pub(crate) fn start_short_wait(&self, key: &'static str) {
+        self.spawn(Tenant::Default, |worker| worker.run_short_wait(key));
+    }
+
     /// Starts a `hold` whose time ends during a quorum outage. It must not report a held key.
     pub(crate) fn start_hold_in_outage(&self, ctx: &mut Context, keys: Vec<String>, options: HoldOptions) {
         ctx.default_holds += 1;

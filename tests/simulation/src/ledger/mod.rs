@@ -45,7 +45,7 @@ pub(crate) const PROMPT: Time = 250 * MILLISECOND;
 pub(crate) const PLACE_GRACE: Time = 3 * SECOND;
 
 /// The time in which a waiter finds a new leader.
-const REATTACH_TIME: Time = SECOND;
+pub(crate) const REATTACH_TIME: Time = SECOND;
 
 /// A definitive failure of an acquire.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

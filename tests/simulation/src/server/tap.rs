@@ -128,11 +128,12 @@ impl Interceptor for Tap {
 
 impl Node {
     /// Waiters with entries in the log carry over into a new epoch, with a grace period to reattach.
-    fn note_epoch(&mut self, ctx: &Context, decider: &Decider) {
+    fn note_epoch(&mut self, ctx: &mut Context, decider: &Decider) {
         if decider.epoch().is_some() && decider.epoch() != self.server.deciding {
             let table = self.server.epoch_table.take().expect("an applied epoch entry");
             self.server.queues.begin(now(), &table);
             self.server.holders = Holders::of(&table);
+            ctx.epoch_started_at = ctx.now;
         }
         if std::mem::replace(&mut self.server.deciding, decider.epoch()) != decider.epoch() {
             self.server.ready_since = ctx.now;

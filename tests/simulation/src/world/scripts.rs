@@ -206,6 +206,8 @@ pub enum Script {
     DeferredAdoption,
     /// The leader crashes during a minimum hold that outlasts a lease, while older and newer grants exist.
     MinimumAmongGrants,
+    /// The wait of a `hold` elapses during a leadership transfer, before its client has reattached.
+    WaitEndsInTransfer,
 }
 
 const READER: ScriptedAcquire = ScriptedAcquire {
@@ -223,7 +225,8 @@ const LONG: ScriptedAcquire =
 
 impl Script {
     /// The scripts that last minutes, end the cluster or need an idle one, and therefore run only on request.
-    pub const LONG: [Self; 28] = [
+    pub const LONG: [Self; 29] = [
+        Self::WaitEndsInTransfer,
         Self::MinimumAmongGrants,
         Self::DeferredAdoption,
         Self::IsolatedTryLock,
@@ -463,6 +466,7 @@ impl World {
             Script::IsolatedTryLock => self.isolated_try_lock(leader),
             Script::DeferredAdoption => self.deferred_adoption(),
             Script::MinimumAmongGrants => self.minimum_among_grants(leader),
+            Script::WaitEndsInTransfer => self.wait_ends_in_transfer(),
         }
     }
 

@@ -13,6 +13,7 @@ use tokio::time::sleep;
 use super::{End, Worker, cancel_after};
 use crate::client::params::AcquireParams;
 use crate::context::{Context, Workload};
+use crate::ledger::REATTACH_TIME;
 use crate::mutant::Mutant;
 use crate::time::{MILLISECOND, SECOND, Time};
 use crate::trace::note;
@@ -102,6 +103,11 @@ impl Worker {
         }
     }
 
+    /// Calls `hold` with a wait of one second.
+    pub(in crate::client) async fn run_short_wait(self, key: &'static str) {
+        self.run_short_block(&AcquireParams::exclusive(key.into(), 1, 30), vec![key.into()]).await;
+    }
+
     /// Runs a short block under these keys.
     pub(super) async fn run_short_block(&self, acquire: &AcquireParams, keys: Vec<Arc<str>>) -> End {
         let (duration, lease) = (50 * MILLISECOND, u64::from(acquire.lease_secs) * SECOND);
@@ -164,7 +170,7 @@ impl Worker {
                 End::Granted
             }
             (Some(Err(error)), None)
-                if error.is_not_connected() && self.may_have_stalled(called_at, acquire) =>
+                if error.is_not_connected() && self.may_have_missed_timeout(called_at, acquire) =>
             {
                 End::Refused
             }
@@ -179,12 +185,18 @@ impl Worker {
         }
     }
 
-    /// Whether the wait of a call has elapsed, and a fault may have stalled its connection. A `hold` then fails as in an
-    /// outage, even if the fault is too short to cause any other error.
-    fn may_have_stalled(&self, called_at: Time, acquire: &AcquireParams) -> bool {
+    /// Whether the wait of a call has elapsed, and its client may have missed the server's timeout: a fault stalled its
+    /// connection, or it had not yet reattached to a new leader. No server has then reported the key as held, so a `hold`
+    /// fails as in an outage. That also applies to a planned transfer, and to a fault that causes no other error.
+    fn may_have_missed_timeout(&self, called_at: Time, acquire: &AcquireParams) -> bool {
         self.with(|ctx, client| {
             let has_waited = Duration::from_nanos(ctx.now - called_at) >= acquire.short_wait() / 100 * 98;
-            acquire.wait_secs > 0 && has_waited && ctx.availability(client.number).disturbed_at > called_at
+            if acquire.wait_secs == 0 || !has_waited {
+                return false;
+            }
+            let has_new_leader = ctx.now < ctx.epoch_started_at + REATTACH_TIME;
+            ctx.waits_ended_in_leader_change += u32::from(has_new_leader);
+            has_new_leader || ctx.availability(client.number).disturbed_at > called_at
         })
     }
 

@@ -158,6 +158,23 @@ impl World {
         self.repair()
     }
 
+    /// A waiter reattaches 100 ms after the old leader has dismissed it, and the successor expires its entry meanwhile.
+    /// The resulting `NotConnected` is the only error that a transfer may cause.
+    pub(super) fn wait_ends_in_transfer(&mut self) -> Step {
+        self.acquire(0, WRITER)?;
+        context::with(|ctx| ctx.forbids_errors = true);
+        for _ in 0..20 {
+            client::with(1, |_, client| client.start_short_wait(WRITER.key));
+            self.pass(30 * MILLISECOND)?;
+        }
+        self.pass(400 * MILLISECOND)?;
+        self.transfer(None);
+        self.pass(2 * SECOND)?;
+        self.expect("a wait elapses before its client reattaches", 0, |_| {
+            context::with(|ctx| ctx.waits_ended_in_leader_change > 0)
+        })
+    }
+
     pub(super) fn maintenance(&mut self) -> Step {
         context::with(|ctx| ctx.forbids_errors = true);
         for slot in self.members.clone() {
