@@ -7,6 +7,7 @@ mod process;
 pub(crate) mod replica;
 mod tap;
 
+use std::ops::RangeInclusive;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use ticketing_cluster::{Cluster, Stage, StartMode};
@@ -75,8 +76,8 @@ pub(crate) struct Server {
     waiting_since: Option<Time>,
     /// The last commit or proposal, while a batch is in flight.
     pub(crate) committing_since: Option<Time>,
-    /// The rejection of a try-lock is waiting for a quorum to confirm the leader.
-    pub(crate) awaits_confirmation: bool,
+    /// The rounds of leader confirmation for which rejections of try-locks are waiting.
+    pub(crate) pending_rounds: Option<RangeInclusive<u64>>,
     /// The last proposal. Few batches are in flight, so proposals stop soon after commits do.
     pub(crate) proposed_at: Time,
     /// The next iteration of a leader's driver blocks its thread for this long.

@@ -1,7 +1,7 @@
 //! Intercepts the traffic between a process's driver and its decider, to feed the ledger and to
 //! inject driver bugs.
 
-use ticketing_engine::{Answer, Batch, ConnId, Decider, Effect, Epoch, Input, Nanos, Request, Stats};
+use ticketing_engine::{Answer, Batch, ConnId, Decider, Effect, Engine, Epoch, Input, Nanos, Request, Stats};
 use ticketing_server::simulation::{Interceptor, now};
 
 use super::{Node, block_thread, with};
@@ -89,8 +89,7 @@ impl Interceptor for Tap {
                 server.queues.settle(&mut ctx.ledger, (now(), ready));
             }
             server.stats = (decider.stats(), decider.pending());
-            server.awaits_confirmation =
-                decider.leading().is_some_and(|engine| engine.pending_rounds().is_some());
+            server.pending_rounds = decider.leading().and_then(Engine::pending_rounds);
             server.turns += 1;
             // Earlier decisions may still be pending, and later responses for the same key wait for them.
             let is_settled = decider.pending() == 0;

@@ -344,7 +344,6 @@ impl Script {
                 | Self::MissedElection
                 | Self::LeaderlessJoin
                 | Self::LongMinimum
-                | Self::MinimumAmongGrants
         ) {
             plan.nodes = 3;
         } else if matches!(

@@ -150,9 +150,9 @@ impl World {
         self.expect("a grant follows each deferral", 0, |_| deferrals() == 2 && grants() >= granted + 4)?;
         self.crash(Endpoint::Node(leader), Crash::Process, UNTIL_REPAIR);
         self.expect_successor(leader, 8 * SECOND)?;
-        // Two idle nodes are cheap to simulate.
+        // An idle cluster is cheap to simulate.
         self.kill_clients(UNTIL_REPAIR);
-        // A leader that has lost a deferral removes its marker at once, but the lease expires only later.
+        // A lost deferral shows only when its lease expires.
         self.pass(minimum + 2 * SECOND)?;
         self.expect("both minimums have ended", 0, |_| deferrals() == 0)?;
         self.repair()

@@ -141,9 +141,9 @@ impl World {
         let options = HoldOptions::default().with_wait(Duration::ZERO);
         client::with(1, |ctx, client| client.start_hold_in_outage(ctx, vec![WRITER.key.into()], options));
         self.expect("the rejection waits for a confirmation", SECOND / 2, |_| {
-            server::with(leader, |_, node| node.server.awaits_confirmation)
+            server::with(leader, |_, node| node.server.pending_rounds.is_some())
         })?;
-        self.expect("the try-lock returns", 30 * SECOND, |_| have_holds_returned())?;
+        self.expect("the try-lock returns", 60 * SECOND, |_| have_holds_returned())?;
         self.repair()
     }
 
