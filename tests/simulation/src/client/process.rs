@@ -79,6 +79,10 @@ impl Client {
         self.spawn(Tenant::Default, |worker| worker.run_default_hold(key, SECOND, min_hold / SECOND));
     }
 
+    pub(crate) fn start_short_wait(&self, key: &'static str) {
+        self.spawn(Tenant::Default, |worker| worker.run_short_wait(key));
+    }
+
     /// Starts a `hold` whose time ends during a quorum outage. It must not report a held key.
     pub(crate) fn start_hold_in_outage(&self, ctx: &mut Context, keys: Vec<String>, options: HoldOptions) {
         ctx.default_holds += 1;
@@ -95,6 +99,12 @@ impl Client {
     pub(crate) fn start_forced_adoption(&self, ctx: &mut Context, limit: u16, slot: u8) {
         ctx.default_holds += 1;
         self.spawn(Tenant::Default, move |worker| worker.run_forced_adoption(limit, slot));
+    }
+
+    /// Starts an acquire that defers its release, and then tries to adopt its grant.
+    pub(crate) fn start_deferred_adoption(&self, ctx: &mut Context, limit: u16) {
+        ctx.default_holds += 1;
+        self.spawn(Tenant::Default, move |worker| worker.run_deferred_adoption(limit));
     }
 
     pub(crate) fn start_probe(&self) {

@@ -1,7 +1,7 @@
 //! Intercepts the traffic between a process's driver and its decider, to feed the ledger and to
 //! inject driver bugs.
 
-use ticketing_engine::{Answer, Batch, ConnId, Decider, Effect, Epoch, Input, Nanos, Request, Stats};
+use ticketing_engine::{Answer, Batch, ConnId, Decider, Effect, Engine, Epoch, Input, Nanos, Request, Stats};
 use ticketing_server::simulation::{Interceptor, now};
 
 use super::{Node, block_thread, with};
@@ -89,6 +89,7 @@ impl Interceptor for Tap {
                 server.queues.settle(&mut ctx.ledger, (now(), ready));
             }
             server.stats = (decider.stats(), decider.pending());
+            server.pending_rounds = decider.leading().and_then(Engine::pending_rounds);
             server.turns += 1;
             // Earlier decisions may still be pending, and later responses for the same key wait for them.
             let is_settled = decider.pending() == 0;
@@ -126,11 +127,12 @@ impl Interceptor for Tap {
 
 impl Node {
     /// Waiters with entries in the log carry over into a new epoch, with a grace period to reattach.
-    fn note_epoch(&mut self, ctx: &Context, decider: &Decider) {
+    fn note_epoch(&mut self, ctx: &mut Context, decider: &Decider) {
         if decider.epoch().is_some() && decider.epoch() != self.server.deciding {
             let table = self.server.epoch_table.take().expect("an applied epoch entry");
             self.server.queues.begin(now(), &table);
             self.server.holders = Holders::of(&table);
+            ctx.epoch_started_at = ctx.now;
         }
         if std::mem::replace(&mut self.server.deciding, decider.epoch()) != decider.epoch() {
             self.server.ready_since = ctx.now;

@@ -2,6 +2,8 @@
 
 use ticketing_kernel::{self as kernel, ConnId};
 
+use super::elections::grants;
+use super::partitions::{UNTIL_REPAIR, have_holds_returned};
 use super::{READER, WRITER};
 use crate::client::{self, ScriptedAcquire};
 use crate::context;
@@ -131,6 +133,46 @@ impl World {
         self.down_until.clear();
         self.expect_service(2 * SECOND)?;
         self.pass(2 * SECOND)
+    }
+
+    /// A new leader must match each deferral with its grant. The permanent holders have older tokens and, after their
+    /// renewals, newer leases. The ledger requires that no minimum ends early.
+    pub(super) fn minimum_among_grants(&mut self, leader: u8) -> Step {
+        // Just above the longest lease, which would otherwise cover the minimum.
+        let minimum = 260 * SECOND;
+        let (granted, deferrals) = (grants(), || context::with(|ctx| ctx.ledger.pending_deferrals()));
+        for (key, other) in [("first", ScriptedAcquire { key: "shared", ..READER }), ("second", WRITER)] {
+            client::with(0, |ctx, client| client.start_min_hold(ctx, key, minimum));
+            self.expect("the hold returns", 3 * SECOND, |_| have_holds_returned())?;
+            self.acquire(1, other)?;
+        }
+        self.pass(2 * SECOND)?;
+        self.expect("a grant follows each deferral", 0, |_| deferrals() == 2 && grants() >= granted + 4)?;
+        self.crash(Endpoint::Node(leader), Crash::Process, UNTIL_REPAIR);
+        self.expect_successor(leader, 8 * SECOND)?;
+        // An idle cluster is cheap to simulate.
+        self.kill_clients(UNTIL_REPAIR);
+        // A lost deferral shows only when its lease expires.
+        self.pass(minimum + 2 * SECOND)?;
+        self.expect("both minimums have ended", 0, |_| deferrals() == 0)?;
+        self.repair()
+    }
+
+    /// A waiter reattaches 100 ms after the old leader has dismissed it, and the successor expires its entry meanwhile.
+    /// The resulting `NotConnected` is the only error that a transfer may cause.
+    pub(super) fn wait_ends_in_transfer(&mut self) -> Step {
+        self.acquire(0, WRITER)?;
+        context::with(|ctx| ctx.forbids_errors = true);
+        for _ in 0..20 {
+            client::with(1, |_, client| client.start_short_wait(WRITER.key));
+            self.pass(30 * MILLISECOND)?;
+        }
+        self.pass(400 * MILLISECOND)?;
+        self.transfer(None);
+        self.pass(2 * SECOND)?;
+        self.expect("a wait elapses before its client reattaches", 0, |_| {
+            context::with(|ctx| ctx.waits_ended_in_leader_change > 0)
+        })
     }
 
     pub(super) fn maintenance(&mut self) -> Step {
