@@ -75,7 +75,10 @@ fn every_admin_command_rejects_another_domain() {
 
 #[test]
 fn a_forced_release_skips_a_listed_address_of_another_domain() {
-    let [other, intended] = [(); 2].map(|()| Server::builder().admin().start());
+    // Servers in memory share one domain.
+    let directory = tempfile::tempdir().unwrap();
+    let other = Server::builder().admin().start();
+    let intended = Server::builder().admin().data_dir(directory.path()).start();
     let mut holders = [&other, &intended].map(|server| Raw::open(server.addr()));
     let [token, _] = holders.each_mut().map(|holder| holder.take("payroll", 1, 200));
     let status = bare().run_with(["status", "--admin", &intended.admin_addr().to_string()]).expect(0).json();

@@ -431,9 +431,10 @@ fn a_secret_in_the_place_of_its_path_is_never_quoted() {
             let check = |args: &[&str], env: &[(&str, &str)]| {
                 let output = run(&line.split(' ').chain(args.iter().copied()).collect::<Vec<_>>(), env);
                 let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
-                let is_explained = ["value hidden", "path of a file", "quotes", "line 1", "Usage:"]
-                    .iter()
-                    .any(|it| text.contains(it));
+                let is_explained =
+                    ["value hidden", "path of a file", "quotes", "server.toml: line ", "Usage:"]
+                        .iter()
+                        .any(|it| text.contains(it));
                 assert!(is_explained && !text.contains(part), "{line} {args:?} {env:?}: {text}");
             };
             check(&[&flag, value], &[]);
