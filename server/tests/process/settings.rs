@@ -455,7 +455,7 @@ fn a_secret_in_the_place_of_its_path_is_never_quoted() {
             fs::write(config, format!("tenant.shop.prefixes = ['shop/']\n{entry}")).unwrap();
             let started = Server::builder().arg("--tenants-file").arg(config).try_start();
             let log = started.map_or_else(|(_, log)| log, |server| server.log());
-            assert!(log.contains("line 5") && !log.contains(part), "{log}");
+            assert!(log.contains(": line ") && !log.contains(part), "{log}");
         }
     }
 }

@@ -19,12 +19,21 @@ function clientLabel({ client, client_name }) {
 /** Like `clientLabel`, with the credential if it is known. */
 const credentialLabel = (holder) => clientLabel(holder) + (holder.credential ? ` (${visible(holder.credential)})` : '');
 
+/** Marks a holder whose client has no connection to the leader. */
+const closedNote = ({ connection_closed_seconds: seconds }) => (seconds === null ? '' : `, connection closed ${duration(seconds)} ago`);
+
 /** The limit of a reader. */
 const UNLIMITED = 65535;
 
 /** Describes all holders of a lock in one line. */
 function holdersLabel(lock) {
-  return lock.holder_count > 1 ? `${credentialLabel(lock)} and ${count(lock.holder_count - 1)} more` : credentialLabel(lock);
+  return lock.holder_count > 1 ? `${credentialLabel(lock)} and ${count(lock.holder_count - 1)} more` : credentialLabel(lock) + closedNote(lock);
+}
+
+/** Like `holdersLabel`, for the lock table. The address of a closed connection would make the row wrap. */
+function holdersCell(lock) {
+  if (lock.connection_closed_seconds === null || lock.client_name === null) return holdersLabel(lock);
+  return element('span', visible(lock.client_name) + closedNote(lock), { title: credentialLabel(lock) });
 }
 
 /** The locks of the last snapshot whose scan succeeded. */
@@ -68,7 +77,7 @@ function drawHeld(title, locks, empty) {
   setText(byId('held-title'), title);
   const row = (lock) => {
     const waiters = element('span', count(lock.waiters), { className: lock.waiters > 0 ? 'queued' : 'empty' });
-    return { key: `${lock.token} ${lock.key}`, cells: [lockLink(lock.key), holdersLabel(lock), waiters, duration(lock.held_seconds), leaseLeft(lock)] };
+    return { key: `${lock.token} ${lock.key}`, cells: [lockLink(lock.key), holdersCell(lock), waiters, duration(lock.held_seconds), leaseLeft(lock)] };
   };
   fill('held', locks.map(row), empty);
 }
@@ -109,9 +118,8 @@ function drawOldestWait(wait) {
 
 const lockLink = (key) => element('a', visible(key), { href: hashOf(key), className: 'name', dir: 'ltr' });
 
-function leaseLeft({ lease_left_seconds, finished, connection_closed_seconds }) {
+function leaseLeft({ lease_left_seconds, finished }) {
   if (lease_left_seconds === null) return '–';
-  if (connection_closed_seconds !== null) return `${duration(lease_left_seconds)}\n(connection closed ${duration(connection_closed_seconds)} ago)`;
   return `${duration(lease_left_seconds)}${finished ? '\n(job finished)' : ''}`;
 }
 
@@ -240,7 +248,7 @@ function drawHolders({ holders, holder_count, limit, value }) {
   byId('elected').hidden = value === null;
   setText(byId('value'), visible(value ?? ''));
   const rows = holders.slice(0, 10).map((holder) => {
-    const cells = [titled(credentialLabel(holder), holder.token), `${holder.slot ?? '–'}`, duration(holder.held_seconds), leaseLeft(holder)];
+    const cells = [titled(credentialLabel(holder) + closedNote(holder), holder.token), `${holder.slot ?? '–'}`, duration(holder.held_seconds), leaseLeft(holder)];
     return { key: holder.token, cells };
   });
   fill('holders', rows, '');
