@@ -874,7 +874,7 @@ components:
     ConnectionClosed:
       description: >-
         The seconds since the last connection of the holder's client to the leader closed. It is `null` while one is open,
-        for a finished holder, and if the leader does not know, as for a holder that has not renewed since a failover.
+        for a finished holder, and if the leader does not know, as for a connection that closed before a failover.
         It is also `null` for a lock with several holders, each of which has its own
       type: [integer, "null"]
       minimum: 0

@@ -34,6 +34,7 @@ impl fmt::Display for Holder {
         }
         let condition = match state {
             HolderState::CLOSED => Some(("whose connection closed", "")),
+            HolderState::FINISHED if state_secs.is_none() => Some(("which has finished", " (minimum hold)")),
             HolderState::FINISHED => Some(("which finished", " (minimum hold)")),
             _ => None,
         };

@@ -33,7 +33,7 @@ pub(crate) fn lock(admin: &Admin, lock: &LockInfo) -> Value {
         "lease_left_seconds": lock.left.map(seconds),
         // The engine describes only the first of several holders, and another may still be running.
         "finished": lock.is_finished && lock.holders == 1,
-        "connection_closed_seconds": admin.closed_secs(lock.connection, lock.is_finished).filter(|_| lock.holders == 1),
+        "connection_closed_seconds": admin.closed_secs(lock.connection, lock.owner, lock.is_finished).filter(|_| lock.holders == 1),
         "waiters": lock.waiters,
         "holder_count": lock.holders,
         "limit": lock.limit,

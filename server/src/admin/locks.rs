@@ -106,7 +106,7 @@ fn holder_json(admin: &Admin, holder: &Holding) -> Value {
         "client": client,
         "client_name": client_name,
         "credential": admin.credential(connection).as_deref(),
-        "connection_closed_seconds": admin.closed_secs(connection, is_finished),
+        "connection_closed_seconds": admin.closed_secs(connection, owner, is_finished),
         "held_seconds": held_secs,
         "lease_left_seconds": left.map(seconds),
         "finished": is_finished,

@@ -143,8 +143,13 @@ impl Admin {
     }
 
     /// How many seconds ago the last connection of an unfinished holder closed, if its client has none open.
-    pub(crate) fn closed_secs(&self, connection: Option<ConnId>, is_finished: bool) -> Option<u32> {
-        self.shared.addresses.closed_secs(self.shared.clock.now(), connection, is_finished)
+    pub(crate) fn closed_secs(
+        &self,
+        connection: Option<ConnId>,
+        owner: u64,
+        is_finished: bool,
+    ) -> Option<u32> {
+        self.shared.addresses.closed_secs(self.shared.clock.now(), connection, owner, is_finished)
     }
 
     /// The name of a connection's credential. An owner prefix is self-reported, so it cannot identify one.

@@ -72,6 +72,7 @@ struct Registry {
     by_owner_prefix: BTreeSet<(u32, u64)>,
     /// Has an entry for each prefix in `by_owner_prefix`.
     presence: HashMap<u32, Presence>,
+    leader_since: Nanos,
     /// The reasons of the operators' connections, each of which makes one forced release.
     reasons: HashMap<ConnId, Box<str>>,
     /// Closed connections, oldest first.
@@ -137,16 +138,25 @@ impl ClientAddresses {
     /// That suggests a crash, so the result is `None` in the cases where it would not:
     /// - The holder has finished, and may exit.
     /// - The client has announced no owner prefix, so its other connections cannot be recognized.
-    /// - The holder has no `connection` to this leader. It may not have found it yet.
+    /// - The connection closed before this node became the leader. Behind a load balancer, the client closes its
+    ///   connections to followers, and it may not have found the new leader yet.
     pub(crate) fn closed_secs(
         &self,
         now: Nanos,
         connection: Option<ConnId>,
+        owner: u64,
         is_finished: bool,
     ) -> Option<u32> {
-        let connection = connection.filter(|_| !is_finished)?;
-        let Presence { open, last_closed_at } = *self.registry().presence_of(connection)?;
-        (now.saturating_sub(last_closed_at) / SECOND).try_into().ok().filter(|_| open == 0)
+        let mut registry = self.registry();
+        let connection = registry.resolve(ClientRef::new(connection, owner))?;
+        let Presence { open, last_closed_at } = *registry.presence_of(connection)?;
+        let is_closed = !is_finished && open == 0 && last_closed_at >= registry.leader_since;
+        (now.saturating_sub(last_closed_at) / SECOND).try_into().ok().filter(|_| is_closed)
+    }
+
+    /// Records that this node has become the leader.
+    pub(crate) fn start_leading(&self, now: Nanos) {
+        self.registry().leader_since = now;
     }
 
     /// The latest connections of the client behind an acquire. An owner prefix is self-reported, so they must also
@@ -276,7 +286,7 @@ mod tests {
     #[test]
     fn a_holder_is_closed_only_if_it_is_unfinished_and_its_client_has_no_open_connection() {
         let addresses = ClientAddresses::new(Clock::of(|| 100 * SECOND));
-        let closed = |connection| addresses.closed_secs(112 * SECOND, Some(ConnId(connection)), false);
+        let closed = |connection| addresses.closed_secs(112 * SECOND, Some(ConnId(connection)), 0, false);
         let [first, second] = [1, 2].map(|id| addresses.opened(ConnId(id), client(1, Some(7))));
         let _other_client = addresses.opened(ConnId(3), client(1, Some(8)));
         drop(addresses.opened(ConnId(4), client(1, None)));
@@ -284,8 +294,11 @@ mod tests {
         assert_eq!([1, 2, 3, 4, 5].map(closed), [None; 5]);
         drop(second);
         assert_eq!([1, 2, 3, 4].map(closed), [Some(12), Some(12), None, None]);
-        assert_eq!(addresses.closed_secs(112 * SECOND, Some(ConnId(1)), true), None);
-        assert_eq!(addresses.closed_secs(112 * SECOND, None, false), None);
+        assert_eq!(addresses.closed_secs(112 * SECOND, Some(ConnId(1)), 0, true), None);
+        for (leader_since, expected) in [(101, None), (99, Some(12))] {
+            addresses.start_leading(leader_since * SECOND);
+            assert_eq!(addresses.closed_secs(112 * SECOND, None, 7 << 32, false), expected);
+        }
 
         let reconnected = addresses.opened(ConnId(5), client(1, Some(7)));
         assert_eq!(closed(1), None);

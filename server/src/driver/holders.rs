@@ -34,7 +34,7 @@ impl<'a> HolderReports<'a> {
     fn describe(&mut self, blocker: Blocker) -> HolderReport<'static> {
         let Blocker { owner, connection, held_secs, is_finished, finished_secs, holders, waiters } = blocker;
         self.name = self.addresses.of(connection, owner).and_then(|client| client.name);
-        let (state, state_secs) = match self.addresses.closed_secs(self.now, connection, is_finished) {
+        let (state, state_secs) = match self.addresses.closed_secs(self.now, connection, owner, is_finished) {
             Some(secs) => (HolderState::CLOSED, Some(secs)),
             None if is_finished => (HolderState::FINISHED, finished_secs),
             None => (HolderState::UNREMARKABLE, None),

@@ -277,6 +277,7 @@ impl<L: Log, I: Interceptor> Driver<L, I> {
         proposals.late.end_epoch(&mut self.decider, now);
         if let Some(((identity, epoch), replica)) = next.zip(proposals.log.replica()) {
             self.last_epoch = Some((identity, epoch));
+            self.addresses.start_leading(now);
             let next_token = replica.progress().first_token.max(self.engine.next_token);
             let config = ticketing_engine::Config { next_token, ..self.engine };
             let report = || proposals.log.restore_advanced();
