@@ -207,7 +207,7 @@ class HoldTest {
         String file = Files.writeString(directory.resolve("secret"), secret).toString();
         try (TestServer server = TestServer.start("--client-secret-file", file)) {
             for (String name : List.of("TICKETING_CLIENT_SECRET", "TICKETING_CLIENT_SECRET_FILE")) {
-                Map<String, String> variables = Map.of("TICKETING_SERVERS", server.address(), name, file + ".wrong");
+                Map<String, String> variables = Map.of("TICKETING_SERVERS", server.address(), name, "k3Jt9xQ2mZ7wP4vL");
                 Support.runJava(List.of(), variables, Secrets.class.getName(), secret, file);
             }
             Map<String, String> variables =
