@@ -41,7 +41,10 @@ impl PartialEq for Identity {
 impl Identity {
     /// Reads two PEM files. The key is checked against the certificate, because a rotation replaces one first.
     pub(crate) fn read(cert: &Path, key: &Path) -> Result<Self, BadIdentity> {
-        let (chain, private) = (parse("certificate", cert, certificates)?, parse("key", key, private_key)?);
+        let chain = parse(cert, certificates)
+            .map_err(|error| BadIdentity::File("certificate", cert.display().to_string(), error))?;
+        let private = parse(key, private_key)
+            .map_err(|error| BadIdentity::File("key", ticketing_inputs::quote_path(key), error))?;
         let provider = crypto_provider().ok_or(BadIdentity::NoProvider)?;
         match CertifiedKey::from_der(chain, private, &provider) {
             Ok(pair) => Ok(Self(Arc::new(pair))),
@@ -55,11 +58,6 @@ impl Identity {
     }
 }
 
-fn parse<T>(
-    what: &'static str,
-    path: &Path,
-    parser: fn(&[u8]) -> Result<T, BadPem>,
-) -> Result<T, BadIdentity> {
-    let parsed = read_credential(path).and_then(|pem| parser(&pem).map_err(io::Error::other));
-    parsed.map_err(|error| BadIdentity::File(what, ticketing_inputs::quote_path(path), error))
+fn parse<T>(path: &Path, parser: fn(&[u8]) -> Result<T, BadPem>) -> io::Result<T> {
+    read_credential(path).and_then(|pem| parser(&pem).map_err(io::Error::other))
 }
