@@ -193,6 +193,11 @@ impl Host {
         with(|kernel| kernel.disks.unsynced_paths(self, false))
     }
 
+    /// The paths at which every power loss leaves a synced file, relative to [`Host::disk`].
+    pub fn durable_paths(self) -> Vec<PathBuf> {
+        with(|kernel| kernel.disks.durable_paths(self))
+    }
+
     /// Sets the range of the duration of a sync, by default 0.2 to 2 ms. Syncs in flight complete within `max`.
     pub fn set_sync_time(self, min: u64, max: u64) {
         with(|kernel| {

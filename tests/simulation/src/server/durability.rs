@@ -5,7 +5,6 @@
 //! that a power loss would change none of the log's files.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -94,12 +93,12 @@ fn covers(host: Host, durable: Position, acknowledged: Position) -> bool {
             && has_entries(host, durable, acknowledged.end)
 }
 
-/// Whether the log or a durable snapshot has the entries before `end`.
+/// Whether the log or a durable snapshot has the entries before `end`. A node can rewrite the snapshot that it has
+/// just installed, and either copy will do.
 fn has_entries(host: Host, durable: Position, end: u64) -> bool {
     durable.end >= end
-        || fs::read_dir(host.disk().join(DIRECTORY)).into_iter().flatten().flatten().any(|file| {
-            let name = file.file_name();
-            let next = name.to_str().and_then(|name| name.strip_prefix("snapshot-")?.parse().ok());
-            next >= Some(end) && !host.unsynced_paths().contains(&Path::new(DIRECTORY).join(name))
+        || host.durable_paths().iter().any(|path| {
+            let name = path.strip_prefix(DIRECTORY).ok().and_then(Path::to_str);
+            name.and_then(|name| name.strip_prefix("snapshot-")?.parse().ok()) >= Some(end)
         })
 }

@@ -171,6 +171,22 @@ impl Disks {
             .collect()
     }
 
+    /// The paths of a host at which every power loss leaves a synced file. A pending rename may replace that file with
+    /// another synced one.
+    pub(crate) fn durable_paths(&self, host: Host) -> Vec<PathBuf> {
+        let is_synced = |node| self.files.get(&node).is_some_and(Content::is_durable);
+        let is_kept = |entry: &Entry| {
+            let mut pending =
+                self.unsynced.iter().filter(|operation| operation.entries().any(|it| it == entry));
+            pending.all(|operation| operation.to.as_ref() == Some(entry) && is_synced(operation.node))
+        };
+        self.durable
+            .iter()
+            .filter(|&(entry, &node)| node.0 == host && is_synced(node) && is_kept(entry))
+            .filter_map(|((directory, name), _)| Some(self.path_of(*directory)?.join(name)))
+            .collect()
+    }
+
     /// The current path, relative to the disk. `None` if the node was removed.
     fn path_of(&self, node: Node) -> Option<PathBuf> {
         if node.1 == 0 {

@@ -111,6 +111,37 @@ fn a_file_is_unsynced_until_its_content_and_name_are_durable() {
 }
 
 #[test]
+fn a_path_stays_durable_only_while_a_synced_file_replaces_it() {
+    simulate(|| {
+        let host = host(1);
+        on(host, move || {
+            let [path, new] = ["file", "new"].map(|name| host.disk().join(name));
+            let is_durable = || host.durable_paths() == [Path::new("file")];
+            let replace = |is_synced| {
+                fs::write(&new, "a").unwrap();
+                if is_synced {
+                    sync(&new);
+                }
+                fs::rename(&new, &path).unwrap();
+            };
+            replace(true);
+            assert!(!is_durable());
+            sync(&host.disk());
+            replace(true);
+            assert!(is_durable());
+            replace(false);
+            assert!(!is_durable());
+            sync(&host.disk());
+            assert!(!is_durable());
+            sync(&path);
+            assert!(is_durable());
+            fs::remove_file(&path).unwrap();
+            assert!(!is_durable());
+        });
+    });
+}
+
+#[test]
 fn a_full_disk_rejects_only_new_blocks() {
     simulate(|| {
         let host = host(1);
