@@ -126,8 +126,8 @@ const fn history_rule(fault: Fault) -> Option<Rule> {
         Fault::ReportsDoubleLease => Rule::Overclaim,
         Fault::ServesLifo => Rule::Fifo,
         Fault::WaitsTimeOutEarly => Rule::EarlyTimeout,
-        Fault::AnswersBeforeTheCommit => Rule::UniqueToken,
-        Fault::UnknownIsApplied
+        Fault::AnswersBeforeTheCommit
+        | Fault::UnknownIsApplied
         | Fault::HalvesLeases
         | Fault::KeepsTheOldLease
         | Fault::ExpiresRestoredLeases
