@@ -175,11 +175,15 @@ impl<'a> PendingEnd<'a> {
                 let release = |index, lock| {
                     // Without a clear response, a lease that has expired by the client's clock is a loss, as in a block.
                     let has_expired = holder.acquisition.read(|it| it.expiry(index)) <= requested_at;
+                    // Before any result, because the loss of one lock of a set changes the expected reason.
+                    let expiry_reason =
+                        has_expired.then(|| holder.update(|it, now| it.expected_loss_reason(now)));
                     let release = holder.release(index, lock, self.started_at, self.is_block_end);
                     let is_block_end = self.is_block_end;
                     release.map(move |mut result| {
-                        if has_expired && result.as_ref().is_err_and(TicketError::is_release_unconfirmed) {
-                            let reason = holder.update(|it, now| it.expected_loss_reason(now));
+                        if let Some(reason) = expiry_reason
+                            && result.as_ref().is_err_and(TicketError::is_release_unconfirmed)
+                        {
                             result = Err(holder.error(Cause::Lost(holder.explain(reason)), index));
                         }
                         holder.failure(index, result, is_block_end)
