@@ -88,8 +88,11 @@ async fn an_outage_does_not_hide_a_lease_that_expired_before_its_release() {
                 let ((), released) = tokio::join!(proxy.inject(fault, secs(60)), release);
                 let expected = if is_expired { ErrorKind::NotHeld } else { ErrorKind::ReleaseUnconfirmed };
                 let error = released.unwrap_err();
-                assert_eq!(error.kind(), expected, "{form}, {fault:?}, {connections}");
-                assert_eq!(error.loss_reason(), is_expired.then_some(LossReason::LeaseExpiring));
+                assert_eq!(error.others().len(), usize::from(form == "set"));
+                for error in std::iter::once(&error).chain(error.others()) {
+                    assert_eq!(error.kind(), expected, "{form}, {fault:?}, {connections}");
+                    assert_eq!(error.loss_reason(), is_expired.then_some(LossReason::LeaseExpiring));
+                }
             }
         }
     }
