@@ -410,6 +410,15 @@ def test_redelivery_is_skipped_if_it_never_started_or_the_holder_is_alive(
         assert sum(countdowns[:-1]) < 20 <= sum(countdowns) if acks_late else not countdowns
 
 
+def test_skip_logs_the_holder(broker: TicketBroker, caplog: pytest.LogCaptureFixture) -> None:
+    def job() -> None:
+        pytest.fail("the task ran")
+
+    with broker.hold("key"), Celery(broker="memory://") as app, caplog.at_level("INFO", "ticketing"):
+        app.task(shared=False)(locked(broker, "key", on_contention="skip")(job)).apply().get()
+    assert re.search(r'task skipped: lock "key": held for \d+ s by \S+ task=', caplog.text)
+
+
 def test_retry_after_a_redelivery_is_not_skipped(broker: TicketBroker) -> None:
     def job(task: Any) -> None:
         raise task.retry()

@@ -25,6 +25,9 @@ import java.util.Set;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CancellationException;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.logging.Level;
+import java.util.logging.Logger;
 import java.util.stream.Stream;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
@@ -209,6 +212,23 @@ class LockedTest {
             assertThat(service.attempt(() -> service.attempt(() -> 1))).contains(Optional.of(1));
             assertThat(other.hold("optional", it -> service.attempt(() -> 1)).isEmpty())
                     .isTrue();
+        });
+    }
+
+    @Test
+    void aSkipLogsTheHolder(TestServer server, TicketBroker other) {
+        runner(server).withBean(Service.class).run(context -> {
+            List<String> messages = new CopyOnWriteArrayList<>();
+            Logger logger = Logger.getLogger(Locked.class.getName());
+            logger.setLevel(Level.FINE);
+            logger.setFilter(record -> messages.add(record.getMessage()));
+            try {
+                other.hold("optional", it -> context.getBean(Service.class).attempt(() -> 1));
+            } finally {
+                logger.setFilter(null);
+                logger.setLevel(null);
+            }
+            assertThat(messages).anyMatch(it -> it.matches("call skipped: lock \"optional\": held for \\d+ s by .+"));
         });
     }
 
