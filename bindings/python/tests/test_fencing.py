@@ -533,7 +533,7 @@ def test_sqlalchemy_block_commits_nothing_after_a_caught_rejection(database: Dat
 def test_transaction_id_is_checked_if_the_driver_cannot_report_it() -> None:
     """Simulates a pooler that routes each statement to a different connection."""
     check = Check("postgresql", "%s", FakeTicket(7), fencing.TABLE, None)
-    rows = [("p", "domain text, lock_key text PRIMARY KEY, token numeric(20,0)", "1000"), (DOMAIN, "7", "1001")]
+    rows = [(None, None, "1000"), ("p", "domain text, lock_key text PRIMARY KEY, token numeric(20,0)", None), (DOMAIN, "7", "1001")]
     with pytest.raises(fencing.NoTransaction, match="autocommit mode"):
         for _ in check:
             check.record([rows.pop(0)])

@@ -174,7 +174,8 @@ def test_pgbouncer_sees_no_session_state(database: Database) -> None:
         assert database.query("SELECT count(*) FROM pg_locks JOIN pg_database ON database = oid WHERE locktype = 'advisory' AND datname = current_database()") == (0,)
 
 
-def test_guard_needs_two_constant_statements(database: Database) -> None:
+@pytest.mark.parametrize(("first_keys", "later_keys"), [(1, 1), (2, 256)])
+def test_guard_needs_two_constant_statements(database: Database, first_keys: int, later_keys: int) -> None:
     def statements(connection: Any, token: int, keys: int) -> list[str]:
         executed = []
 
@@ -186,10 +187,10 @@ def test_guard_needs_two_constant_statements(database: Database) -> None:
         return executed
 
     first = database.connect()
-    uncontended = statements(first, 7, 1)
+    uncontended = statements(first, 7, first_keys)
     assert len(uncontended) == 2
     with background(database) as pool:
-        waiter = pool.submit(statements, database.connect(), 8, 256)
+        waiter = pool.submit(statements, database.connect(), 8, later_keys)
         wait_for_blocked(database, 1)
         first.commit()
         assert waiter.result(TIMEOUT) == uncontended

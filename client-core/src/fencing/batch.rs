@@ -8,48 +8,138 @@
 //! has ended: its transaction can be healthy, and its result already confirmed to a customer. Idle and TCP timeouts
 //! would end healthy transactions too.
 //!
-//! All locks and settings end with the transaction, so a connection pooler sees no session state.
+//! All locks and settings end with the transaction, so a connection pooler sees no session state. Many drivers therefore
+//! cannot prepare the statements. Planning then costs more than the execution, so the common case has short statements.
 
 use std::collections::HashMap;
 
 use serde_json::{Value, json};
 
 use super::claims::FenceRow;
-use super::dialect::{Table, bound_lock_waits};
+use super::dialect::Table;
 use super::statement::{Parameter, Placeholder, Statement};
 
-/// Locks the keys in order, and stores each token unless the row has a greater one or another domain.
+/// The PostgreSQL call that sets an unset `lock_timeout` to 50 s, which is InnoDB's default. The extra millisecond
+/// marks the value as a guard's. The upsert can therefore restore the setting without a saved copy, which concurrent
+/// guards on one connection would overwrite.
+macro_rules! bound_lock_waits {
+    () => {
+        "set_config('lock_timeout', coalesce(nullif(current_setting('lock_timeout'), '0'), '50001ms'), true)"
+    };
+}
+
+/// Describes the fence table for [`is_standard`], and returns the transaction ID unless the transaction is read-only.
 ///
-/// The table's OID seeds the hash of the advisory lock, so two tables share no queue, and all spellings of one table
-/// do. The advisory locks are taken after the table lock, so they cannot deadlock with `LOCK TABLE`. Shares need the
-/// update too: above READ COMMITTED, a transaction that has waited for a mere row lock continues with a snapshot that
-/// lacks the previous holder's writes.
-///
-/// Data flow fixes the order of the side effects. The timeout is an argument of the lock, the lock is a condition of
-/// the row, and the aggregate needs every row before the timeout is restored. The inspection has already set the
-/// timeout, but a concurrent guard on the same connection can have restored it since. Only the wait for the table lock is
-/// then unbounded, and only if that guard used another table.
-///
-/// The leading comment appears in the server's log, and in the errors of libraries that quote the statement.
-const UPSERT: &str = concat!(
+/// This statement must already bound the waits, because the upsert locks the table before it executes anything.
+pub(super) const DESCRIBE: &str = concat!(
     "\
-/* Ticketing guard. After a lock timeout, see \"Paused holders\" in docs/reference/fence-table.md */
-WITH bounded AS (
-  SELECT CAST(CAST('ticketing_fence' AS regclass) AS bigint) AS seed FROM ",
+SELECT (SELECT concat(relpersistence, relhassubclass, (SELECT indkey FROM pg_index WHERE indrelid = rel AND indisprimary))
+          FROM pg_class WHERE oid = rel) AS storage,
+       concat(ARRAY(SELECT ROW(attnum, attname, atttypid, atttypmod, attcollation) FROM pg_attribute WHERE attrelid = rel)) AS columns,
+       CASE current_setting('transaction_read_only') WHEN 'off' THEN CAST(txid_current() AS text) END AS tx
+  FROM ROWS FROM (to_regclass(CAST(:name AS text)), ",
     bound_lock_waits!(),
+    ") AS named (rel)"
+);
+
+/// Whether the result of [`DESCRIBE`] shows a writable table that was created from the default schema. Such a table
+/// would pass the full inspection, which takes four times as long to plan. Any other table needs that inspection.
+pub(super) fn is_standard(row: &[Option<String>]) -> bool {
+    // Permanent, without partitions, and with the first column as its primary key.
+    const STORAGE: &str = "pf1";
+    // PostgreSQL's OIDs are fixed: 25 is `text`, 1700 is `numeric`, and 100 is the default collation. 1310724 encodes
+    // the precision (20, 0). The quotes delimit an array element, and would be escaped within a column's name.
+    const COLUMNS: [&str; 3] =
+        [r#""(1,lock_key,25,-1,100)""#, r#""(2,domain,25,-1,100)""#, r#""(3,token,1700,1310724,0)""#];
+    let [Some(storage), Some(columns), Some(_transaction)] = row else { return false };
+    storage == STORAGE && COLUMNS.iter().all(|column| columns.contains(column))
+}
+
+/// Appears in the server's log, and in the errors of libraries that quote the statement.
+macro_rules! comment {
+    () => {
+        "/* Ticketing guard. After a lock timeout, see \"Paused holders\" in docs/reference/fence-table.md */"
+    };
+}
+
+/// Waits for the advisory lock on the key `$key`, and is then true.
+///
+/// The table's OID seeds the hash, so two tables share no queue, and all spellings of one table do. The advisory locks
+/// are taken after the table lock, so they cannot deadlock with `LOCK TABLE`.
+///
+/// The timeout is an argument of the lock, so it is set first. [`DESCRIBE`] has already set it, but a concurrent guard on
+/// the same connection can have restored it since. Only the wait for the table lock is then unbounded, and only if that
+/// guard used another table.
+macro_rules! wait_in_order {
+    ($key:literal) => {
+        concat!(
+            "pg_advisory_xact_lock(hashtextextended(",
+            $key,
+            ", CASE WHEN ",
+            bound_lock_waits!(),
+            " IS NOT NULL THEN CAST(CAST('ticketing_fence' AS regclass) AS bigint) END)) IS NOT NULL"
+        )
+    };
+}
+
+/// Stores the token unless the row has a greater one or another domain.
+///
+/// Shares need the update too: above READ COMMITTED, a transaction that has waited for a mere row lock continues with a
+/// snapshot that lacks the previous holder's writes.
+macro_rules! store_greatest {
+    () => {
+        "ON CONFLICT (lock_key) DO UPDATE
+     SET token = CASE WHEN fence.domain = EXCLUDED.domain THEN GREATEST(fence.token, EXCLUDED.token) ELSE fence.token END"
+    };
+}
+
+/// Restores the timeout, and returns the transaction ID. It must be evaluated after the last wait.
+macro_rules! finish {
+    () => {
+        "CASE WHEN set_config('lock_timeout', coalesce(nullif(current_setting('lock_timeout'), '50001ms'), '0'), true) IS NOT NULL
+            THEN CAST(txid_current() AS text) END AS tx"
+    };
+}
+
+/// Fences one row, and returns its domain and token. It takes half as long to plan as [`UPSERT_ALL`].
+pub(super) const UPSERT_ONE: &str = concat!(
+    comment!(),
     "
-), stored AS (
+INSERT INTO ticketing_fence AS fence (lock_key, domain, token)
+VALUES (CASE WHEN ",
+    wait_in_order!("CAST(:key AS text)"),
+    " THEN CAST(:key AS text) END,
+        CAST(:domain AS text), CAST(CAST(:token AS text) AS numeric))
+",
+    store_greatest!(),
+    "
+RETURNING domain, CAST(token AS text) AS token, ",
+    finish!()
+);
+
+/// Fences several rows in order, and returns their domains and tokens as JSON.
+///
+/// Data flow fixes the order of the side effects. The advisory lock is a condition of the row, and the aggregate needs
+/// every row before the timeout is restored.
+const UPSERT_ALL: &str = concat!(
+    comment!(),
+    "
+WITH stored AS (
   INSERT INTO ticketing_fence AS fence (lock_key, domain, token)
   SELECT key, domain, token
     FROM json_to_recordset(CAST(CAST(:claims AS text) AS json)) AS claim (key text, domain text, token numeric)
-   WHERE pg_advisory_xact_lock(hashtextextended(key, (SELECT seed FROM bounded))) IS NOT NULL
-  ON CONFLICT (lock_key) DO UPDATE
-     SET token = CASE WHEN fence.domain = EXCLUDED.domain THEN GREATEST(fence.token, EXCLUDED.token) ELSE fence.token END
+   WHERE ",
+    wait_in_order!("key"),
+    "
+  ",
+    store_greatest!(),
+    "
   RETURNING lock_key, domain, token
 )
-SELECT set_config('lock_timeout', coalesce(nullif(current_setting('lock_timeout'), '50001ms'), '0'), true) AS timeout,
-       CAST(json_object_agg(lock_key, ARRAY[domain, CAST(token AS text)]) AS text) AS stored,
-       CAST(txid_current() AS text) AS tx
+SELECT NULL AS unused, CAST(json_object_agg(lock_key, ARRAY[domain, CAST(token AS text)]) AS text) AS stored,
+       ",
+    finish!(),
+    "
   FROM stored"
 );
 
@@ -65,7 +155,7 @@ pub const ABORT: &str = "SELECT CAST('ticketing rejected this transaction at its
 pub const SAVEPOINT_PROBE: &str = "SELECT pg_export_snapshot()";
 
 /// Returns the statement that fences `locks`, which are sorted by row.
-pub(super) fn upsert(table: &Table, locks: &[FenceRow], style: Placeholder) -> Statement {
+pub(super) fn upsert_all(table: &Table, locks: &[FenceRow], style: Placeholder) -> Statement {
     // One statement cannot update a row twice. The first lock of a row has its greatest token.
     let claim = |locks: &[FenceRow]| {
         let FenceRow { row, domain, token, .. } = locks.first()?;
@@ -73,7 +163,7 @@ pub(super) fn upsert(table: &Table, locks: &[FenceRow], style: Placeholder) -> S
     };
     let value = locks.chunk_by(|a, b| a.row == b.row).filter_map(claim).collect::<Value>().to_string();
     let claims = Parameter { name: "claims", value, is_binary: false };
-    Statement::new(&table.substitute(UPSERT), style, &[claims], true)
+    Statement::new(&table.substitute(UPSERT_ALL), style, &[claims], true)
 }
 
 /// Returns the stored domain and token of each row. A malformed result has no rows, so no lock passes.

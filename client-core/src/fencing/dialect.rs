@@ -89,16 +89,6 @@ impl Table {
     }
 }
 
-/// The PostgreSQL call that sets an unset `lock_timeout` to 50 s, which is InnoDB's default. The extra millisecond
-/// marks the value as a guard's. The upsert can therefore restore the setting without a saved copy, which concurrent
-/// guards on one connection would overwrite.
-macro_rules! bound_lock_waits {
-    () => {
-        "set_config('lock_timeout', coalesce(nullif(current_setting('lock_timeout'), '0'), '50001ms'), true)"
-    };
-}
-pub(super) use bound_lock_waits;
-
 /// The storage type that [`Sql::inspect`] returns if it detects a read-only transaction.
 pub(super) const READ_ONLY: &str = "read-only";
 
@@ -106,7 +96,7 @@ pub(super) const READ_ONLY: &str = "read-only";
 pub(super) struct Sql {
     /// Creates the fence table.
     pub(super) schema: &'static str,
-    /// Returns the storage type and the columns of the fence table, and PostgreSQL's transaction ID.
+    /// Returns the storage type and the columns of the fence table.
     pub(super) inspect: &'static str,
     /// A fragment of `inspect`, and its replacement for a table name that has a schema.
     pub(super) qualify: (&'static str, &'static str),
@@ -126,12 +116,9 @@ CREATE TABLE ticketing_fence (
     domain   text NOT NULL,
     token    numeric(20, 0) NOT NULL
 )",
-    // This statement must already bound the waits, because the upsert locks the table before it executes anything.
-    //
     // Some drivers have it planned for every guard, which costs more than its execution. It therefore has no join, and
     // `OFFSET 0` makes the planner look up the table and its primary key once.
-    inspect: concat!(
-        "\
+    inspect: "\
 SELECT CASE current_setting('transaction_read_only') WHEN 'on' THEN 'read-only' ELSE
        (WITH RECURSIVE part (id) AS (
           SELECT CAST(rel AS oid)
@@ -145,12 +132,9 @@ SELECT CASE current_setting('transaction_read_only') WHEN 'on' THEN 'read-only' 
            FROM pg_attribute
           WHERE attrelid = rel AND NOT attisdropped AND (attname IN ('lock_key', 'domain', 'token') OR attnum = ANY (pk))
           ORDER BY attname), ', ') AS columns,
-       CASE WHEN NOT pg_is_in_recovery() THEN CAST(txid_current() AS text) END AS tx
+       NULL AS tx
   FROM (SELECT rel, (SELECT indkey FROM pg_index WHERE indrelid = rel AND indisprimary) AS pk
-          FROM ROWS FROM (to_regclass(CAST(:table AS text)), ",
-        bound_lock_waits!(),
-        ") AS named (rel) OFFSET 0) AS fence"
-    ),
+          FROM to_regclass(CAST(:table AS text)) AS rel OFFSET 0) AS fence",
     qualify: ("CAST(:table AS text)", "CAST(:schema AS text) || '.' || CAST(:table AS text)"),
     // Permanent. A crash truncates an unlogged table or partition (`u`), and a temporary one (`t`) is per session.
     storage: "p",

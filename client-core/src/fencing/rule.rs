@@ -51,7 +51,7 @@ pub struct Fence {
     /// Final once no task remains.
     verdict: Step,
     snapshot: snapshot::Check,
-    /// PostgreSQL's transaction ID, as of the table inspection.
+    /// PostgreSQL's transaction ID, as of the table's description.
     transaction: Option<String>,
 }
 
@@ -61,7 +61,10 @@ enum Task {
     Inspect,
 
     // PostgreSQL.
-    Batch,
+    /// Replaces the inspection for a standard table, and otherwise precedes it.
+    Describe,
+    UpsertOne,
+    UpsertAll,
 
     // MySQL, MariaDB and SQLite.
     Detect,
@@ -102,7 +105,8 @@ impl Fence {
         // comes first. The others need it last. In MySQL a plain read establishes the transaction's snapshot, and
         // in SQLite a transaction that has already read cannot wait for another writer.
         let tasks = match dialect {
-            Dialect::Postgres => [Task::Inspect, Task::Batch].into(),
+            Dialect::Postgres if locks.len() == 1 => [Task::Describe, Task::UpsertOne].into(),
+            Dialect::Postgres => [Task::Describe, Task::UpsertAll].into(),
             Dialect::MySql => [Task::Detect, Task::Inspect].into(),
             Dialect::Sqlite => {
                 let probe = in_transaction.is_none().then_some(Task::Begin);
@@ -128,7 +132,9 @@ impl Fence {
                 (Some(_), _) => self.statement(&sql.inspect.replace(sql.qualify.0, sql.qualify.1), 0, true),
                 (None, _) => self.statement(sql.inspect, 0, true),
             },
-            Task::Batch => batch::upsert(&self.table, &self.locks, self.placeholder),
+            Task::Describe => self.statement(batch::DESCRIBE, 0, true),
+            Task::UpsertOne => self.statement(batch::UPSERT_ONE, 0, true),
+            Task::UpsertAll => batch::upsert_all(&self.table, &self.locks, self.placeholder),
             Task::Detect => self.statement(mariadb::DETECT, 0, true),
             Task::LockRows { timeout_secs } => {
                 mariadb::lock_rows(&self.table, &self.locks, timeout_secs, self.snapshot, self.placeholder)
@@ -166,15 +172,22 @@ impl Fence {
 
     fn on_success(&mut self, task: Task, row: &[Option<String>]) {
         let result = match task {
-            Task::Inspect => {
+            Task::Describe => {
                 self.transaction = column(row, 2).map(str::to_owned);
-                self.check_table(row)
+                if !batch::is_standard(row) {
+                    self.tasks.push_front(Task::Inspect);
+                }
+                Ok(())
             }
+            Task::Inspect => self.check_table(row),
             // A pool or a connection in autocommit mode runs each statement in its own transaction.
-            Task::Batch if column(row, 2) != self.transaction.as_deref() => {
+            Task::UpsertOne | Task::UpsertAll
+                if !row.is_empty() && column(row, 2) != self.transaction.as_deref() =>
+            {
                 Err(self.reject(0, Reason::NoTransaction))
             }
-            Task::Batch => {
+            Task::UpsertOne => self.check_row(0, row),
+            Task::UpsertAll => {
                 let stored = batch::parse(column(row, 1).unwrap_or_default());
                 self.locks.iter().enumerate().try_for_each(|(index, lock)| {
                     self.check_row(index, stored.get(&lock.row).map_or(&[], Vec::as_slice))
@@ -272,6 +285,7 @@ impl Fence {
             text("token", format!("{token:020}")),
             text("schema", schema.unwrap_or_default().to_owned()),
             text("table", table.to_owned()),
+            text("name", self.table.name().to_owned()),
         ];
         if self.snapshot == snapshot::Check::Counter {
             parameters.push(key("counter", snapshot::counter_row(row)));

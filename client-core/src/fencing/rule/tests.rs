@@ -32,6 +32,13 @@ fn usable_table(dialect: Dialect, transaction: Option<&str>) -> Response {
     row(dialect.sql().storage, dialect.sql().columns[0], transaction)
 }
 
+/// The description of a PostgreSQL table that was created from the default schema.
+fn standard_table(transaction: &str) -> Response {
+    let columns =
+        r#"{"(-1,ctid,27,-1,0)","(1,lock_key,25,-1,100)","(2,domain,25,-1,100)","(3,token,1700,1310724,0)"}"#;
+    row("pf1", columns, Some(transaction))
+}
+
 fn batch(stored: &serde_json::Value, transaction: Option<&str>) -> Response {
     row("0", &stored.to_string(), transaction)
 }
@@ -72,7 +79,13 @@ fn simulate(mut fence: Fence, table: &mut HashMap<String, u64>) -> (Vec<String>,
                 let key = claim["key"].as_str().unwrap();
                 (key, json!([claim["domain"], upsert(key, claim["token"].as_u64().unwrap()).to_string()]))
             });
-            batch(&stored.collect(), None)
+            batch(&stored.collect(), Some("1"))
+        } else if let Some(name) = value("name") {
+            order.push(name.to_owned());
+            standard_table("1")
+        } else if fence.dialect == Dialect::Postgres {
+            let stored = upsert(value("key").unwrap(), value("token").unwrap().parse().unwrap());
+            row(&DOMAIN.to_string(), &stored.to_string(), Some("1"))
         } else if let Some(name) = value("table") {
             order.push(name.to_owned());
             usable_table(fence.dialect, None)
@@ -200,9 +213,26 @@ fn mysql_domain_column_can_have_a_fixed_or_a_variable_length() {
 fn autocommit_is_detected_if_the_driver_cannot_report_it_in_advance() {
     assert_eq!(verdict(Dialect::MySql, [Response::Done { in_transaction: Some(false) }]), "no_transaction");
     for (second, expected) in [("1000", "accept"), ("1001", "no_transaction")] {
-        let table = usable_table(Dialect::Postgres, Some("1000"));
-        let stored = batch(&json!({ "a": [DOMAIN.to_string(), "7"] }), Some(second));
-        assert_eq!(verdict(Dialect::Postgres, [table, stored]), expected);
+        let stored = row(&DOMAIN.to_string(), "7", Some(second));
+        assert_eq!(verdict(Dialect::Postgres, [standard_table("1000"), stored]), expected);
+        let stored =
+            batch(&json!({ "a": [DOMAIN.to_string(), "7"], "b": [DOMAIN.to_string(), "7"] }), Some(second));
+        let fence = start(Dialect::Postgres, &[("a", 7), ("b", 7)]).unwrap();
+        assert_eq!(verdict_of(fence, [standard_table("1000"), stored]), expected);
+    }
+}
+
+#[test]
+fn postgres_table_is_inspected_unless_its_description_is_standard() {
+    let Response::Row(standard) = standard_table("1") else { unreachable!() };
+    let stored = row(&DOMAIN.to_string(), "7", Some("1"));
+    for (old, new) in
+        [("pf1", "uf1"), ("pf1", "pt1"), ("pf1", "pf1 2"), ("1310724", "-1"), (",100)", ",950)")]
+    {
+        let other = Response::Row(standard.iter().map(|it| Some(it.as_ref()?.replace(old, new))).collect());
+        let usable = usable_table(Dialect::Postgres, None);
+        assert_eq!(verdict(Dialect::Postgres, [other.clone(), usable, stored.clone()]), "accept");
+        assert_eq!(verdict(Dialect::Postgres, [other, Response::Row(vec![None; 3])]), "unusable_fence");
     }
 }
 
@@ -234,14 +264,20 @@ fn transaction_is_probed_unless_it_is_known_to_be_open() {
 
 #[test]
 fn batch_passes_only_with_every_row() {
+    let stored = json!([DOMAIN.to_string(), "7"]);
     for (response, expected) in [
-        (batch(&json!({ "a": [DOMAIN.to_string(), "7"] }), None), "accept"),
-        (batch(&json!({ "A": [DOMAIN.to_string(), "7"] }), None), "unusable_fence"),
-        (batch(&json!(null), None), "unusable_fence"),
+        (batch(&json!({ "a": stored, "b": stored }), Some("1")), "accept"),
+        (batch(&json!({ "a": stored, "B": stored }), Some("1")), "unusable_fence"),
+        (batch(&json!(null), Some("1")), "unusable_fence"),
         (Response::Failed, "fail"),
     ] {
-        assert_eq!(verdict(Dialect::Postgres, [usable_table(Dialect::Postgres, None), response]), expected);
+        let fence = start(Dialect::Postgres, &[("a", 7), ("b", 7)]).unwrap();
+        assert_eq!(verdict_of(fence, [standard_table("1"), response]), expected);
     }
+    assert_eq!(
+        verdict(Dialect::Postgres, [standard_table("1"), Response::Row(Vec::new())]),
+        "unusable_fence"
+    );
 }
 
 #[test]
