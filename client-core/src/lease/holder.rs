@@ -70,6 +70,11 @@ impl Holder {
         self.shared.pause(self.shared.left(time).min(CLOCK_CHECK_INTERVAL)).await;
     }
 
+    /// The time until the first of the leases expires.
+    pub(crate) fn left(&self) -> Duration {
+        self.shared.left(self.acquisition.read(|lifecycle| lifecycle.expiry(lifecycle.earliest().0)))
+    }
+
     pub(crate) fn leases(&self) -> impl Iterator<Item = Lease> {
         (0..self.acquisition.locks.len()).map(|index| Lease { holder: self.clone(), index })
     }

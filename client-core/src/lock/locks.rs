@@ -91,7 +91,7 @@ impl Locks {
     /// A lower bound on the time left on the lease that expires first.
     #[must_use]
     pub fn remaining(&self) -> Duration {
-        self.tickets().iter().map(Ticket::remaining).min().unwrap_or_default()
+        self.holder().left()
     }
 
     /// Rechecks that each lease has the minimum remaining time that the acquire required.

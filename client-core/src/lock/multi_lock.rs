@@ -366,7 +366,7 @@ impl Tickets {
     /// Returns the shortest [remaining](Ticket::remaining) time of all leases.
     #[must_use]
     pub fn remaining(&self) -> Duration {
-        self.0.iter().map(Ticket::remaining).min().unwrap_or_default()
+        self.first().holder().left()
     }
 
     /// Renews all leases concurrently for `lease` from now (1 s to 250 s). See [`Ticket::renew`].
