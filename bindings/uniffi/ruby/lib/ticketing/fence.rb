@@ -28,11 +28,16 @@ module Ticketing
 
       # Raises unless every lock passes its fence. The caller has opened the transaction, and must then roll it back.
       def guard(connection, locks, table)
-        request = { **target(connection, table), placeholder: '?', in_transaction: true, locks:, responses: [] }
+        request = { **target(connection, table), in_transaction: true, locks:, responses: [] }
+        # PostgreSQL takes longer to plan the statements than to run them. An application whose pooler cannot prepare
+        # statements has turned this setting off.
+        is_prepared = request[:dialect] == 'postgresql' && connection.prepared_statements
+        request[:placeholder] = is_prepared ? '$1' : '?'
         failure = nil
         while (step = call(:fence_step, request))['step'] == 'execute'
           request[:responses] << begin
-            execute(connection, step)
+            result = is_prepared ? execute_prepared(connection, step) : execute(connection, step)
+            result.rows.first.to_a.map { |column| column&.to_s }
           rescue ::ActiveRecord::ActiveRecordError => e
             failure ||= e
             e.message.dup.force_encoding(Encoding::UTF_8).scrub
@@ -57,12 +62,15 @@ module Ticketing
         step['step'] == 'invalid' ? raise(InvalidInput, step['message']) : step
       end
 
-      # Returns the first row as text. The parameters are quoted, because the adapters of MySQL and SQLite ignore
-      # bound values unless +prepared_statements+ is on.
+      def execute_prepared(connection, step)
+        values = step['parameters'].map { |parameter| parameter['value'] }
+        connection.exec_query(step['sql'], 'Ticketing', values, prepare: true)
+      end
+
+      # The parameters are quoted, because the adapters ignore bound values unless +prepared_statements+ is on.
       def execute(connection, step)
         literals = step['parameters'].map { |parameter| quote(connection, parameter) }
-        row = connection.exec_query(step['sql'].gsub('?') { literals.shift }, 'Ticketing').rows.first
-        row.to_a.map { |column| column&.to_s }
+        connection.exec_query(step['sql'].gsub('?') { literals.shift }, 'Ticketing')
       end
 
       def quote(connection, parameter)
