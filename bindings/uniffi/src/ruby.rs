@@ -1,4 +1,6 @@
 //! The exports that only the Ruby gem uses. Each `begin_` method submits a request, for a `Waiter`.
+//!
+//! The generated Ruby takes several microseconds to convert each field of a list, so lists of locks are JSON text.
 
 use std::collections::HashMap;
 use std::ffi::OsString;
@@ -7,12 +9,13 @@ use std::str::FromStr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use ticketing::ErrorKind;
+use serde_json::Value;
 use ticketing::bridge::fencing::json;
 use ticketing::bridge::{
-    self, AcquireArgs, CampaignArgs, Client, Config, Ending, ErrorInfo, MAX_KEY_LIST, OptionSource, Output,
-    Request,
+    self, AcquireArgs, CampaignArgs, Client, Config, Ending, ErrorInfo, Handle, LockInfo, MAX_KEY_LIST,
+    OptionSource, Output, Request,
 };
+use ticketing::{ErrorKind, PortableGrant};
 
 use crate::acquire::Place;
 use crate::broker::TicketBroker;
@@ -31,7 +34,8 @@ use crate::warnings;
 pub enum Response {
     Done,
     Pending,
-    Acquired { tickets: Arc<Tickets>, grants: Vec<Grant>, is_set: bool },
+    // Only a set has `tokens`, which is a JSON object with the token of each key, in byte order.
+    Acquired { tickets: Arc<Tickets>, first: Grant, tokens: Option<String> },
     Position { place: Place },
     Status { status: KeyStatus },
     Lost,
@@ -80,6 +84,17 @@ pub(crate) const fn ending(has_failed: bool) -> Ending {
     if has_failed { Ending::Failed } else { Ending::Returned }
 }
 
+fn first_grant(handle: &Handle) -> Grant {
+    let LockInfo { key, token, owner, share, .. } = handle.first();
+    let mut grant = PortableGrant::new(&**key, *token);
+    (grant.owner, grant.domain, grant.share) = (*owner, handle.domain(), *share);
+    grant.into()
+}
+
+fn tokens_json(handle: &Handle) -> String {
+    handle.locks().iter().map(|lock| (&*lock.key, lock.token)).collect::<Value>().to_string()
+}
+
 #[uniffi::export]
 impl Pending {
     fn response(&self) -> Response {
@@ -90,8 +105,8 @@ impl Pending {
                     self.delivered.get_or_init(|| handle.clone());
                 }
                 Response::Acquired {
-                    grants: handle.to_grants().into_iter().map(Grant::from).collect(),
-                    is_set: handle.is_set(),
+                    first: first_grant(&handle),
+                    tokens: handle.is_set().then(|| tokens_json(&handle)),
                     tickets: Arc::new(Tickets::new(handle)),
                 }
             }
@@ -153,7 +168,9 @@ impl TicketBroker {
         Ok(Pending::submit(self.0.acquire(key, args).validate()?))
     }
 
-    fn begin_acquire_all(&self, keys: Vec<String>, options: String) -> Result<Pending, TicketError> {
+    fn begin_acquire_all(&self, keys: String, options: String) -> Result<Pending, TicketError> {
+        let keys: Vec<String> = serde_json::from_str(&keys)
+            .map_err(|error| ErrorInfo::invalid(format!("invalid keys: {error}")))?;
         let args = AcquireArgs::read(&mut OptionText(&options))?;
         Ok(Pending::submit(self.0.acquire_all(keys, args).validate()?))
     }
@@ -214,6 +231,12 @@ impl Tickets {
 
     fn begin_exit(&self, has_failed: bool) -> Pending {
         Pending::submit(self.handle.end(ending(has_failed)))
+    }
+
+    /// `detach`, with the grants as a JSON array.
+    fn detach_json(&self) -> Result<String, TicketError> {
+        let grants: Vec<_> = self.handle.take_grants()?.iter().map(PortableGrant::to_json).collect();
+        Ok(format!("[{}]", grants.join(",")))
     }
 
     /// `enter` without the monitor, which most blocks never need.

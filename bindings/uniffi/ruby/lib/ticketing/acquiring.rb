@@ -45,7 +45,9 @@ module Ticketing
     private
 
     def ticket_of(response)
-      (response.is_set ? Tickets : Ticket).new(response.tickets, response.grants)
+      return Ticket.new(response.tickets, response.first) unless response.tokens
+
+      Tickets.new(response.tickets, response.first, JSON.parse(response.tokens, freeze: true))
     end
 
     # Blocks until the acquire completes and takes its result.

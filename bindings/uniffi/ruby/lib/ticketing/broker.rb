@@ -342,7 +342,7 @@ module Ticketing
 
       # The enumeration may be endless. The native library rejects a list that exceeds the limit.
       keys = keys.first(TicketingUniffi.max_key_list + 1).map { |key| Native.text('element of keys', key) }
-      AcquireAll.new(Native.call { @native.begin_acquire_all(keys, options) })
+      AcquireAll.new(Native.call { @native.begin_acquire_all(JSON.generate(keys), options) })
     end
 
     def tls_settings(options)

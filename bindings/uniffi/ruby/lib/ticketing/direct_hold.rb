@@ -104,7 +104,7 @@ module Ticketing
       share = TicketingUniffi::Share.new(generation:, slot:, limit:) unless limit.zero?
       domain = domain.empty? ? nil : domain.force_encoding(Encoding::UTF_8)
       grant = TicketingUniffi::Grant.new(key: @key, token:, owner:, domain:, remaining: nil, share:)
-      TicketingUniffi::Response::ACQUIRED.new(tickets: self, grants: [grant], is_set: false)
+      TicketingUniffi::Response::ACQUIRED.new(tickets: self, first: grant, tokens: nil)
     end
 
     def check(status)

@@ -7,12 +7,15 @@ module Ticketing
     # Parses the JSON form that all languages share, as text or as a Hash. Raises InvalidInput, which names the
     # invalid field.
     def self.from_json(json)
-      from_native(Native.call { TicketingUniffi.grant_from_json(Native.grant_json(json)) })
+      text = Native.call { TicketingUniffi.grant_from_json(Native.grant_json(json)).to_json }
+      from_fields(JSON.parse(text, freeze: true))
     end
 
-    def self.from_native(grant) # :nodoc:
-      fields = members.to_h { |name| [name, grant.public_send(name).freeze] }
-      grant.share&.then { fields.update(generation: _1.generation, slot: _1.slot, limit: _1.limit) }
+    # Converts the parsed JSON form, which the core has written.
+    def self.from_fields(json) # :nodoc:
+      fields = { key: json['key'], token: json['token'].to_i, owner: json['owner'].to_i, domain: json['domain'],
+                 remaining: json['remaining'].to_f }
+      fields.update(generation: json['generation'].to_i, slot: json['slot'], limit: json['limit']) if json['limit']
       new(fields).freeze
     end
 
@@ -26,22 +29,22 @@ module Ticketing
 
     # See Ticket#generation.
     def generation
-      to_h.fetch(:generation, token)
+      @share&.dig(:generation) || token
     end
 
     # See Ticket#slot.
     def slot
-      to_h.fetch(:slot, 0)
+      @share&.dig(:slot) || 0
     end
 
     # See Ticket#limit.
     def limit
-      to_h.fetch(:limit, 1)
+      @share&.dig(:limit) || 1
     end
 
     # Includes the +generation+, +slot+ and +limit+ of a shared lock.
     def to_h(&)
-      each_pair.to_h.merge(@share || {}).to_h(&)
+      super(&nil).update(@share || {}).to_h(&)
     end
 
     # Returns the JSON form that all languages share. +token+ and +owner+ are decimal strings.

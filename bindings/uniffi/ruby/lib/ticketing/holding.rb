@@ -10,9 +10,9 @@ module Ticketing
     # The Kept returned by #keep, or nil.
     attr_reader :kept
 
-    def initialize(native, grants) # :nodoc:
+    def initialize(native, grant) # :nodoc:
       @native = native
-      @domain = grants.first.domain.freeze
+      @domain = grant.domain.freeze
       @kept = @monitor = nil
       # A direct hold calls it from its own finalizer, which saves a second one.
       ObjectSpace.define_finalizer(self, self.class.finalizer(native)) if native.is_a?(TicketingUniffi::Tickets)
@@ -180,7 +180,7 @@ module Ticketing
     private
 
     def detach_all
-      Native.call { @native.detach }.map { |grant| Grant.from_native(grant) }
+      JSON.parse(Native.call { @native.detach_json }, freeze: true).map { |fields| Grant.from_fields(fields) }
     end
   end
 end

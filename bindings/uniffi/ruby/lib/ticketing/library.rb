@@ -33,6 +33,17 @@ module Ticketing
       super(moved, additional)
     end
   end
-  TicketingUniffi::RustBuffer.singleton_class.prepend(MovingReserve)
-  private_constant :MovingReserve
+
+  # The generated code copies a string argument through two Arrays of its bytes, which dominates a call with many
+  # keys. It has already converted the text to UTF-8.
+  module StringCopy # :nodoc: all
+    def alloc_from_string(text)
+      buffer = alloc(text.bytesize)
+      buffer.data.put_bytes(0, text)
+      buffer.len = text.bytesize
+      buffer
+    end
+  end
+  TicketingUniffi::RustBuffer.singleton_class.prepend(MovingReserve, StringCopy)
+  private_constant :MovingReserve, :StringCopy
 end

@@ -16,12 +16,12 @@ module Ticketing
     # The acquire's owner ID, as sent to the server.
     attr_reader :owner
 
-    def initialize(native, grants) # :nodoc:
+    def initialize(native, grant) # :nodoc:
       super
-      @key = grants.first.key.freeze
-      @token = grants.first.token
-      @owner = grants.first.owner
-      @share = grants.first.share
+      @key = grant.key.freeze
+      @token = grant.token
+      @owner = grant.owner
+      @share = grant.share
     end
 
     # The value that fences a shared lock against exclusive holders: the token of the grant that started the

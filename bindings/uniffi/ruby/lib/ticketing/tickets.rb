@@ -9,9 +9,9 @@ module Ticketing
     # A hash from key to fencing token, in acquisition order (byte order of the keys).
     attr_reader :tokens
 
-    def initialize(native, grants) # :nodoc:
-      super
-      @tokens = grants.to_h { |grant| [grant.key.freeze, grant.token] }.freeze
+    def initialize(native, first, tokens) # :nodoc:
+      super(native, first)
+      @tokens = tokens
     end
 
     # Converts the tickets to one Grant per lock, in the order of #tokens, for Broker#adopt or Broker#release.
