@@ -77,6 +77,7 @@
  */
 
 const { TicketInvalidInput } = require('./errors.js');
+const { Grant } = require('./grant.js');
 const { isStringObject } = require('./host.js').types;
 
 // The key of the environment variables in the options of a client.
@@ -142,8 +143,9 @@ function keys(value, max) {
 function grantJson(value) {
   if (typeof value === 'string') return text('grant', value);
   if (typeof value !== 'object' || value === null) throw typeError('grant', 'a Grant, an array of grants, or JSON text', value);
-  // A grant that was posted to a worker has lost its `toJSON`.
-  return JSON.stringify(value, (_, field) => (typeof field === 'bigint' ? field.toString() : field));
+  // The core reads a grant's own fields, as for one that was posted to a worker. Its `toJSON` would call the addon.
+  const fields = (/** @type {unknown} */ one) => (one instanceof Grant ? { ...one } : one);
+  return JSON.stringify(Array.isArray(value) ? value.map(fields) : fields(value), (_, field) => (typeof field === 'bigint' ? field.toString() : field));
 }
 
 /** @type {(name: string, value: unknown) => number} Converts a `Duration` to seconds. */
