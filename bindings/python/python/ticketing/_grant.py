@@ -101,6 +101,8 @@ def grant_json(grant: Any) -> str:
             return json.dumps(vars(grant))
         case Mapping():
             return json.dumps({**grant})
+        case list() | tuple() if all(type(it) is Grant for it in cast("list[Any]", grant)):
+            return json.dumps([vars(it) for it in cast("list[Grant]", grant)])
         case list() | tuple():
             return "[" + ",".join(map(grant_json, cast("list[Any]", grant))) + "]"
         case _:
