@@ -199,6 +199,7 @@ BAD_SCHEMAS = {
         "keyless": "lock_key text NOT NULL, domain text NOT NULL, token numeric(20, 0) NOT NULL",
         "wide key": "lock_key text, domain text, token numeric(20, 0), PRIMARY KEY (lock_key, domain)",
         "incomplete": "lock_key text PRIMARY KEY, token numeric(20, 0) NOT NULL",
+        "other key": "lock_key text UNIQUE, domain text PRIMARY KEY, token numeric(20, 0)",
     },
     "mysql": {
         "signed": "lock_key varbinary(128) PRIMARY KEY, domain char(32), token bigint NOT NULL",
@@ -249,6 +250,47 @@ def test_unlogged_partition_is_rejected(bare: Database) -> None:
         fencing.guard(connection, FakeTicket(1))
     bare.run("CREATE UNLOGGED TABLE volatile PARTITION OF others FOR VALUES IN ('seat:13')")
     assert_table_rejected(bare, marks=1)
+
+
+@pytest.mark.parametrize("bare", ["postgresql"], indirect=True)
+def test_temporary_table_is_rejected(bare: Database) -> None:
+    connection = bare.connect()
+    connection.execute(fencing.schema(bare.name).replace("CREATE TABLE", "CREATE TEMPORARY TABLE"))
+    with pytest.raises(fencing.UnusableFence, match="storage t"):
+        fencing.guard(connection, FakeTicket(1))
+
+
+@pytest.mark.parametrize("bare", ["postgresql"], indirect=True)
+@pytest.mark.parametrize(
+    "change",
+    [
+        "ADD note text",
+        "DROP domain, ADD domain text DEFAULT '" + DOMAIN + "'",
+        'ALTER domain TYPE text COLLATE "C"',
+        'ALTER lock_key TYPE text COLLATE "C"',
+    ],
+)
+def test_harmless_change_of_the_table_is_accepted(database: Database, change: str) -> None:
+    connection = database.connect()
+    # psycopg prepares a statement after five runs.
+    for _ in range(7):
+        fencing.guard(connection, FakeTicket(7))
+        connection.commit()
+    database.run(f"ALTER TABLE ticketing_fence {change}")
+    fencing.guard(connection, FakeTicket(7))
+    with pytest.raises(fencing.StaleToken):
+        fencing.guard(connection, FakeTicket(6))
+
+
+@pytest.mark.parametrize("bare", ["postgresql"], indirect=True)
+@pytest.mark.parametrize("keys", [["a"], ["a", "b"]])
+def test_key_that_the_database_changes_is_rejected(database: Database, keys: list[str]) -> None:
+    database.run(
+        "CREATE FUNCTION fold() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN NEW.lock_key = upper(NEW.lock_key); RETURN NEW; END'",
+        "CREATE TRIGGER fold BEFORE INSERT ON ticketing_fence FOR EACH ROW EXECUTE FUNCTION fold()",
+    )
+    with pytest.raises(fencing.UnusableFence):
+        fencing.guard(database.connect(), [FakeTicket(1, key) for key in keys])
 
 
 @pytest.mark.parametrize("bare", ["postgresql", "sqlite"], indirect=True)

@@ -62,6 +62,7 @@ def test_every_wait_times_out_and_ends_no_transaction(database: Database, settin
         (lambda db, table: guard_by_hand(db, FakeTicket(7), table), successor),
         # Like a guard of 0.8.0, these do not take the advisory lock.
         (lambda db, table: db.execute(f"UPDATE {table} SET token = 7"), successor),
+        (lambda db, table: db.execute(f"UPDATE {table} SET token = 7"), [FakeTicket(20, "free"), successor]),
         (lambda db, table: db.execute(f"DELETE FROM {table}"), successor),
         (lambda db, table: db.execute(f"LOCK TABLE {table} IN EXCLUSIVE MODE"), successor),
         (lambda db, table: db.execute(f"LOCK TABLE {table}"), successor),
@@ -95,8 +96,9 @@ def test_settings_are_left_as_they_were(database: Database, statement: str, insi
     for _ in range(12):
         connection.execute(statement)
         before = connection.execute(settings).fetchall()
-        guard(guard(connection, FakeTicket(1, "a")), FakeTicket(1, "b"))
-        assert connection.execute(settings).fetchall() == before
+        for keys in ("a", "bc"):
+            guard(connection, [FakeTicket(1, key) for key in keys])
+            assert connection.execute(settings).fetchall() == before
         assert connection.execute("SHOW lock_timeout").fetchone() == (inside,)
         connection.commit()
         assert connection.execute("SHOW lock_timeout").fetchone() == (after,)

@@ -101,8 +101,8 @@ macro_rules! finish {
     };
 }
 
-/// Fences one row, and returns its domain and token. It takes half as long to plan as [`UPSERT_ALL`].
-pub(super) const UPSERT_ONE: &str = concat!(
+/// Like [`UPSERT_ALL`] for a single row, which takes half as long to plan.
+const UPSERT_ONE: &str = concat!(
     comment!(),
     "
 INSERT INTO ticketing_fence AS fence (lock_key, domain, token)
@@ -113,11 +113,13 @@ VALUES (CASE WHEN ",
 ",
     store_greatest!(),
     "
-RETURNING domain, CAST(token AS text) AS token, ",
+RETURNING NULL AS unused, CAST(json_build_object(lock_key, ARRAY[domain, CAST(token AS text)]) AS text) AS stored,
+       ",
     finish!()
 );
 
-/// Fences several rows in order, and returns their domains and tokens as JSON.
+/// Fences several rows in order, and returns their domains and tokens by key. The keys reveal a connection whose
+/// encoding has changed one, and so has fenced another row.
 ///
 /// Data flow fixes the order of the side effects. The advisory lock is a condition of the row, and the aggregate needs
 /// every row before the timeout is restored.
@@ -155,15 +157,20 @@ pub const ABORT: &str = "SELECT CAST('ticketing rejected this transaction at its
 pub const SAVEPOINT_PROBE: &str = "SELECT pg_export_snapshot()";
 
 /// Returns the statement that fences `locks`, which are sorted by row.
-pub(super) fn upsert_all(table: &Table, locks: &[FenceRow], style: Placeholder) -> Statement {
+pub(super) fn upsert(table: &Table, locks: &[FenceRow], style: Placeholder) -> Statement {
+    let text = |name, value| Parameter { name, value, is_binary: false };
+    if let [FenceRow { row, domain, token, .. }] = locks {
+        let claim =
+            [text("key", row.clone()), text("domain", domain.to_string()), text("token", token.to_string())];
+        return Statement::new(&table.substitute(UPSERT_ONE), style, &claim, true);
+    }
     // One statement cannot update a row twice. The first lock of a row has its greatest token.
     let claim = |locks: &[FenceRow]| {
         let FenceRow { row, domain, token, .. } = locks.first()?;
         Some(json!({ "key": row, "domain": domain.to_string(), "token": token }))
     };
-    let value = locks.chunk_by(|a, b| a.row == b.row).filter_map(claim).collect::<Value>().to_string();
-    let claims = Parameter { name: "claims", value, is_binary: false };
-    Statement::new(&table.substitute(UPSERT_ALL), style, &[claims], true)
+    let claims = locks.chunk_by(|a, b| a.row == b.row).filter_map(claim).collect::<Value>().to_string();
+    Statement::new(&table.substitute(UPSERT_ALL), style, &[text("claims", claims)], true)
 }
 
 /// Returns the stored domain and token of each row. A malformed result has no rows, so no lock passes.

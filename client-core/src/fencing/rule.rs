@@ -63,8 +63,7 @@ enum Task {
     // PostgreSQL.
     /// Replaces the inspection for a standard table, and otherwise precedes it.
     Describe,
-    UpsertOne,
-    UpsertAll,
+    Batch,
 
     // MySQL, MariaDB and SQLite.
     Detect,
@@ -105,8 +104,7 @@ impl Fence {
         // comes first. The others need it last. In MySQL a plain read establishes the transaction's snapshot, and
         // in SQLite a transaction that has already read cannot wait for another writer.
         let tasks = match dialect {
-            Dialect::Postgres if locks.len() == 1 => [Task::Describe, Task::UpsertOne].into(),
-            Dialect::Postgres => [Task::Describe, Task::UpsertAll].into(),
+            Dialect::Postgres => [Task::Describe, Task::Batch].into(),
             Dialect::MySql => [Task::Detect, Task::Inspect].into(),
             Dialect::Sqlite => {
                 let probe = in_transaction.is_none().then_some(Task::Begin);
@@ -133,8 +131,7 @@ impl Fence {
                 (None, _) => self.statement(sql.inspect, 0, true),
             },
             Task::Describe => self.statement(batch::DESCRIBE, 0, true),
-            Task::UpsertOne => self.statement(batch::UPSERT_ONE, 0, true),
-            Task::UpsertAll => batch::upsert_all(&self.table, &self.locks, self.placeholder),
+            Task::Batch => batch::upsert(&self.table, &self.locks, self.placeholder),
             Task::Detect => self.statement(mariadb::DETECT, 0, true),
             Task::LockRows { timeout_secs } => {
                 mariadb::lock_rows(&self.table, &self.locks, timeout_secs, self.snapshot, self.placeholder)
@@ -181,13 +178,10 @@ impl Fence {
             }
             Task::Inspect => self.check_table(row),
             // A pool or a connection in autocommit mode runs each statement in its own transaction.
-            Task::UpsertOne | Task::UpsertAll
-                if !row.is_empty() && column(row, 2) != self.transaction.as_deref() =>
-            {
+            Task::Batch if !row.is_empty() && column(row, 2) != self.transaction.as_deref() => {
                 Err(self.reject(0, Reason::NoTransaction))
             }
-            Task::UpsertOne => self.check_row(0, row),
-            Task::UpsertAll => {
+            Task::Batch => {
                 let stored = batch::parse(column(row, 1).unwrap_or_default());
                 self.locks.iter().enumerate().try_for_each(|(index, lock)| {
                     self.check_row(index, stored.get(&lock.row).map_or(&[], Vec::as_slice))

@@ -84,8 +84,9 @@ fn simulate(mut fence: Fence, table: &mut HashMap<String, u64>) -> (Vec<String>,
             order.push(name.to_owned());
             standard_table("1")
         } else if fence.dialect == Dialect::Postgres {
-            let stored = upsert(value("key").unwrap(), value("token").unwrap().parse().unwrap());
-            row(&DOMAIN.to_string(), &stored.to_string(), Some("1"))
+            let key = value("key").unwrap();
+            let stored = upsert(key, value("token").unwrap().parse().unwrap());
+            batch(&json!({ key: [value("domain"), stored.to_string()] }), Some("1"))
         } else if let Some(name) = value("table") {
             order.push(name.to_owned());
             usable_table(fence.dialect, None)
@@ -213,19 +214,15 @@ fn mysql_domain_column_can_have_a_fixed_or_a_variable_length() {
 fn autocommit_is_detected_if_the_driver_cannot_report_it_in_advance() {
     assert_eq!(verdict(Dialect::MySql, [Response::Done { in_transaction: Some(false) }]), "no_transaction");
     for (second, expected) in [("1000", "accept"), ("1001", "no_transaction")] {
-        let stored = row(&DOMAIN.to_string(), "7", Some(second));
+        let stored = batch(&json!({ "a": [DOMAIN.to_string(), "7"] }), Some(second));
         assert_eq!(verdict(Dialect::Postgres, [standard_table("1000"), stored]), expected);
-        let stored =
-            batch(&json!({ "a": [DOMAIN.to_string(), "7"], "b": [DOMAIN.to_string(), "7"] }), Some(second));
-        let fence = start(Dialect::Postgres, &[("a", 7), ("b", 7)]).unwrap();
-        assert_eq!(verdict_of(fence, [standard_table("1000"), stored]), expected);
     }
 }
 
 #[test]
 fn postgres_table_is_inspected_unless_its_description_is_standard() {
     let Response::Row(standard) = standard_table("1") else { unreachable!() };
-    let stored = row(&DOMAIN.to_string(), "7", Some("1"));
+    let stored = batch(&json!({ "a": [DOMAIN.to_string(), "7"] }), Some("1"));
     for (old, new) in
         [("pf1", "uf1"), ("pf1", "pt1"), ("pf1", "pf1 2"), ("1310724", "-1"), (",100)", ",950)")]
     {
@@ -264,20 +261,15 @@ fn transaction_is_probed_unless_it_is_known_to_be_open() {
 
 #[test]
 fn batch_passes_only_with_every_row() {
-    let stored = json!([DOMAIN.to_string(), "7"]);
     for (response, expected) in [
-        (batch(&json!({ "a": stored, "b": stored }), Some("1")), "accept"),
-        (batch(&json!({ "a": stored, "B": stored }), Some("1")), "unusable_fence"),
+        (batch(&json!({ "a": [DOMAIN.to_string(), "7"] }), Some("1")), "accept"),
+        (batch(&json!({ "A": [DOMAIN.to_string(), "7"] }), Some("1")), "unusable_fence"),
         (batch(&json!(null), Some("1")), "unusable_fence"),
+        (Response::Row(Vec::new()), "unusable_fence"),
         (Response::Failed, "fail"),
     ] {
-        let fence = start(Dialect::Postgres, &[("a", 7), ("b", 7)]).unwrap();
-        assert_eq!(verdict_of(fence, [standard_table("1"), response]), expected);
+        assert_eq!(verdict(Dialect::Postgres, [standard_table("1"), response]), expected);
     }
-    assert_eq!(
-        verdict(Dialect::Postgres, [standard_table("1"), Response::Row(Vec::new())]),
-        "unusable_fence"
-    );
 }
 
 #[test]

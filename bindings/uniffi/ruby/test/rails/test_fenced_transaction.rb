@@ -76,6 +76,15 @@ class FencedTransactionTest < Minitest::Test
     assert @broker.hold(keys) { |tickets| Account.fenced_transaction(tickets) { true } }
   end
 
+  def test_statements_are_prepared_only_if_the_application_allows_it
+    skip 'only the guard of PostgreSQL prepares statements' unless ADAPTER == 'postgresql'
+    { true => 2, false => 0 }.each do |prepared_statements, count|
+      Archive.establish_connection(**DATABASE, prepared_statements:)
+      2.times { @broker.hold(key) { |ticket| Archive.fenced_transaction(ticket) { nil } } }
+      assert_equal count, Archive.connection.select_value('SELECT count(*) FROM pg_prepared_statements')
+    end
+  end
+
   def test_another_domain_is_rejected
     @broker.hold(key) do |ticket|
       Account.fenced_transaction(ticket) { nil }
