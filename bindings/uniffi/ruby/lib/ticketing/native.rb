@@ -102,9 +102,9 @@ module Ticketing
         String.try_convert(value) or raise TypeError, "#{name} must be a String, not #{value.class}"
       end
 
-      # Converts a string to UTF-8.
+      # Converts a string to UTF-8. The result is a plain String, because a subclass can have its own JSON form.
       def text(name, value)
-        text = string(name, value).encode(Encoding::UTF_8)
+        text = String.new(string(name, value)).encode!(Encoding::UTF_8)
         text.valid_encoding? ? text : raise(EncodingError)
       rescue EncodingError
         raise InvalidInput, "invalid #{name}: not valid UTF-8", cause: nil
