@@ -145,7 +145,10 @@ function grantJson(value) {
   if (typeof value !== 'object' || value === null) throw typeError('grant', 'a Grant, an array of grants, or JSON text', value);
   // The core reads a grant's own fields, as for one that was posted to a worker. Its `toJSON` would call the addon.
   const fields = (/** @type {unknown} */ one) => (one instanceof Grant ? { ...one } : one);
-  return JSON.stringify(Array.isArray(value) ? value.map(fields) : fields(value), (_, field) => (typeof field === 'bigint' ? field.toString() : field));
+  return JSON.stringify(Array.isArray(value) ? value.map(fields) : fields(value), function (name, field) {
+    // `field` has passed through `BigInt.prototype.toJSON`, which some programs define as a rounding conversion.
+    return typeof this[name] === 'bigint' ? this[name].toString() : field;
+  });
 }
 
 /** @type {(name: string, value: unknown) => number} Converts a `Duration` to seconds. */

@@ -351,6 +351,16 @@ test('a grant is adopted in each of its forms', async (t) => {
   }
 });
 
+test("adopt ignores a program's JSON form of a bigint", async (t) => {
+  const broker = await start(t);
+  BigInt.prototype.toJSON = () => 1;
+  t.after(() => delete BigInt.prototype.toJSON);
+  for (const form of [(grant) => grant, (grant) => [grant], structuredClone]) {
+    const grant = (await broker.acquire('k')).detach();
+    await (await broker.adopt(form(grant))).release();
+  }
+});
+
 test('adopt rejects an invalid argument and names it', async (t) => {
   const broker = await start(t);
   const ticket = await broker.acquire('k');
