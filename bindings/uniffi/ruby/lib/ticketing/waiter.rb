@@ -16,6 +16,8 @@ module Ticketing
     # Blocks until the request completes or +timeout+ seconds have elapsed. It polls during a shortage of
     # descriptors, which must not prevent a release or hide a loss.
     def self.wait(pending, timeout = nil)
+      return if pending.is_complete
+
       deadline = timeout && (Process.clock_gettime(Process::CLOCK_MONOTONIC) + timeout)
       waiter = take
       until waiter ? waiter.poll(pending) : pending.is_complete
