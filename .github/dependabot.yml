@@ -2,12 +2,12 @@
 version: 2
 updates:
   - package-ecosystem: cargo
-    directories: [/, /protocol/fuzz, /tests/sdk/fencing/rust, /examples/seat-sale/shops/rust]
+    directories: [/, /protocol/fuzz, /tests/sdk/fencing/rust]
     schedule: { interval: monthly }
     groups:
       cargo: { update-types: [minor, patch] }
   - package-ecosystem: gomod
-    directories: ["/bindings/go/**", "/tests/sdk/application/*", "/tests/sdk/lifecycle/go/*", /bench/compare/go, /examples/seat-sale/shops/go]
+    directories: ["/bindings/go/**", "/tests/sdk/application/*", "/tests/sdk/lifecycle/go/*", /bench/compare/go]
     schedule: { interval: monthly }
     groups:
       gomod: { update-types: [minor, patch] }
@@ -17,7 +17,7 @@ updates:
     groups:
       maven: { update-types: [minor, patch] }
   - package-ecosystem: npm
-    directories: [/bindings/node, /tests/sdk/fencing/node, /tests/sdk/frameworks/node, /tests/server/status-page, /examples/seat-sale/shops/node, /examples/shop/express, /examples/checkout/node]
+    directories: [/bindings/node, /tests/sdk/fencing/node, /tests/sdk/frameworks/node, /tests/server/status-page, /examples/shop/express, /examples/checkout/node]
     schedule: { interval: monthly }
     groups:
       npm: { update-types: [minor, patch] }

@@ -1,7 +1,6 @@
 """Starts the shops and sends buyers to them."""
 
 import asyncio
-import os
 import sys
 from asyncio.subprocess import Process
 from collections.abc import AsyncIterator
@@ -16,14 +15,7 @@ from stage import HERE
 SHOPS: dict[str, list[str | Path]] = {
     "asyncio": [sys.executable, HERE / "shops/asyncio_shop.py"],
     "django": [sys.executable, HERE / "shops/django_shop.py"],
-    "node": ["node", HERE / "shops/node/shop.js"],
-    "rust": [os.environ["SEAT_SALE_RUST_SHOP"]],
 }
-# These two are built only if their toolchains are installed.
-if go_shop := os.environ.get("SEAT_SALE_GO_SHOP"):
-    SHOPS["go"] = [go_shop]
-if java_shop := os.environ.get("SEAT_SALE_JAVA_SHOP"):
-    SHOPS["java"] = ["java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-jar", java_shop]
 
 
 class Shop(NamedTuple):

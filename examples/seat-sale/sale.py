@@ -1,4 +1,4 @@
-"""Sells the seats of an event under fault injection and audits the result. Run it with `cargo xtask demo`."""
+"""Sells the seats of an event under fault injection and audits the result. Run it with `cargo xtask seat-sale`."""
 
 import argparse
 import asyncio
@@ -95,9 +95,9 @@ async def run_sale(options: argparse.Namespace, console: Console) -> bool:
         console.print(f"Shops: {', '.join(SHOPS)}", **PLAIN)
         sale = Sale(console, options.seats, engine, cluster, proxy, bank, crowd)
 
-        victims = [*(pause_past_the_lease(sale, kind) for kind in SHOPS), die_while_holding(sale, "rust")]
+        victims = [*(pause_past_the_lease(sale, kind) for kind in SHOPS), die_while_holding(sale, "django")]
         if options.database == "postgres":
-            victims.append(lose_the_database(sale, "node"))
+            victims.append(lose_the_database(sale, "asyncio"))
 
         async def buy(kind: str) -> None:
             # Inject the shop faults first, while there are still free seats for them.

@@ -39,7 +39,7 @@ const GO: &str = "bindings/go/fencing/drivertest";
 const JAVA: [&str; 4] = ["-Pfencing", "--projects", "fencing", "--also-make"];
 
 pub(crate) fn test() -> Result<()> {
-    cargo::run(&mut with_sqlx(&["test", "--quiet", "--no-run"], RUST)?)?;
+    cargo::run(&mut with_sqlx(&["test", "--quiet", "--no-run"])?)?;
     install_node_drivers()?;
     cargo::run(go::command(GO, &["test", "-c", "-o"])?.arg(go_tests()?))?;
     cargo::run(java::maven()?.args(["--quiet", "test", "-DskipTests"]).args(JAVA))?;
@@ -59,7 +59,7 @@ pub(crate) fn test() -> Result<()> {
         .args(["postgresql", "pgbouncer", "mariadb", "mysql", "redis"])
         .env("TICKETING_MYSQLD", MYSQL.install()?);
     cargo::run(Databases::spawn(servers)?.expose(&mut python))?;
-    for mut tests in [with_sqlx(&["test", "--quiet"], RUST)?, node, go, java] {
+    for mut tests in [with_sqlx(&["test", "--quiet"])?, node, go, java] {
         let databases = Databases::start()?;
         cargo::run(databases.expose(&mut tests))?;
     }
@@ -70,16 +70,11 @@ fn go_tests() -> Result<PathBuf> {
     Ok(paths::target("go")?.join("fencing.test"))
 }
 
-/// Cargo for a package that needs sqlx and is therefore outside the workspace.
-pub(crate) fn with_sqlx(args: &[&str], manifest: &str) -> Result<Command> {
+/// Cargo for the Rust tests, which need sqlx and are therefore outside the workspace.
+fn with_sqlx(args: &[&str]) -> Result<Command> {
     let mut command = cargo::command(args);
-    command.args(["--locked", "--manifest-path", manifest]).env("CARGO_TARGET_DIR", sqlx_target()?);
+    command.args(["--locked", "--manifest-path", RUST]).env("CARGO_TARGET_DIR", paths::target("fencing")?);
     Ok(command)
-}
-
-/// The target directory that those packages share.
-pub(crate) fn sqlx_target() -> Result<PathBuf> {
-    paths::target("fencing")
 }
 
 /// Installs the database drivers for Node.js, and links the SDK.

@@ -17,10 +17,9 @@ const LINEARIZABILITY: &str = "bindings/go/linearizability";
 pub(crate) const BATCHING_DRIVER: &str = "tests/release/examples/batching";
 
 /// Modules that other suites run.
-const OTHER_MODULES: [&str; 7] = [
+const OTHER_MODULES: [&str; 6] = [
     BATCHING_DRIVER,
     "bindings/go/fencing/drivertest",
-    "examples/seat-sale/shops/go",
     "bench/compare/go",
     "tests/sdk/application/gocron",
     "tests/sdk/lifecycle/go/gocron",

@@ -34,7 +34,7 @@ pub(crate) fn prepare() -> Result<()> {
 
 /// Checks the formatting of every module.
 pub(crate) fn check() -> Result<()> {
-    let profiles = "-Pfencing,spring,seat-sale,compare,application,lifecycle";
+    let profiles = "-Pfencing,spring,compare,application,lifecycle";
     cargo::run(maven()?.args(["--quiet", "spotless:check", profiles]))
 }
 

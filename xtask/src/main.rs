@@ -6,7 +6,6 @@ mod application;
 mod cargo;
 mod compare;
 mod conda;
-mod demo;
 mod deploy;
 mod dist;
 mod docs;
@@ -20,7 +19,9 @@ mod lifecycle;
 mod node;
 mod paths;
 mod python;
+mod python_demo;
 mod report;
+mod seat_sale;
 mod site;
 mod test;
 mod tools;
@@ -64,7 +65,7 @@ enum Task {
     /// Sell the seats of an event under injected faults, then audit the sale (see examples/seat-sale).
     ///
     /// Exits with 0 if the audit passes or, with --no-fence, if it detects the resulting conflicts.
-    Demo(demo::Options),
+    SeatSale(seat_sale::Options),
     /// Run a virtual waiting room with a web page, and kill the leader (see `cargo xtask waiting-room --help`).
     #[command(disable_help_flag = true)]
     WaitingRoom {
@@ -127,7 +128,7 @@ fn main() -> Result<ExitCode> {
         Task::Dist(options) => return dist::run(&options),
         Task::Application(options) => application::prepare_and_run(&options)?,
         Task::Lifecycle(options) => test::prepare("lifecycle").and_then(|()| lifecycle::run(&options))?,
-        Task::Demo(options) => demo::run(&options)?,
+        Task::SeatSale(options) => seat_sale::run(&options)?,
         Task::WaitingRoom { args } => waiting_room::run(&args)?,
         Task::Bench { args } => {
             let bench = ["run", "--release", "--package", "ticketing-bench", "--"];

@@ -9,8 +9,7 @@ use anyhow::{Context as _, Result, ensure};
 use crate::{cargo, fencing, paths};
 
 /// Packages outside the workspace that depend on the client.
-pub(crate) const EXTERNAL_MANIFESTS: [&str; 3] =
-    ["examples/seat-sale/shops/rust/Cargo.toml", "protocol/fuzz/Cargo.toml", fencing::RUST];
+pub(crate) const EXTERNAL_MANIFESTS: [&str; 2] = ["protocol/fuzz/Cargo.toml", fencing::RUST];
 
 /// Git pathspecs, each with the text that precedes a version in those files. `…` skips any text.
 const LOCATIONS: &[(&str, &str)] = &[

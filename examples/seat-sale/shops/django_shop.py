@@ -1,6 +1,6 @@
 """A shop as a web service with Django: `POST /buy/BUYER`.
 
-Prints the port that it listens on. Its responses are the same as those of the other shops.
+Prints the port that it listens on. Its responses are the same as those of the asyncio shop.
 """
 
 import os

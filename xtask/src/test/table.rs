@@ -6,7 +6,7 @@ use super::needs::*;
 use super::{admin_api, conformance, examples, lint, macos, manual, releases, rust, status_page};
 use crate::report::Report;
 use crate::{
-    application, demo, deploy, dist, fencing, go, instructions, java, lifecycle, node, python, uniffi,
+    application, deploy, dist, fencing, go, instructions, java, lifecycle, node, python, seat_sale, uniffi,
 };
 
 /// When a suite runs, in addition to every night.
@@ -137,7 +137,7 @@ pub(super) const SUITES: &[Suite] = &[
     suite("shops", Release, 6, "The four example shops, installed from the release files, under load and faults",
         &[PYTHON, PACKAGING, DATABASES], examples::test_shops),
     suite("seat-sale", Periodic, 2, "Small seat sales, with and without fencing",
-        &[PYTHON, NODE, GO, JAVA, POSTGRES], demo::test),
+        &[PYTHON, POSTGRES], seat_sale::test),
     suite("deploy", Release, 2, "Alert rules, the Debian package, the chart, Compose and the workflows",
         &[CONDA, tools(&["dpkg-shlibdeps", "help2man", "lintian", "promtool", "shellcheck", "systemd-analyze"])],
         || Report::run(lint::configuration).and(deploy::check())),
