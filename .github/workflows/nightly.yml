@@ -31,9 +31,10 @@ jobs:
           # The gate has no suite of CI. An empty name runs all of those in one job.
           EXTRA: ${{ inputs.gate && '[""]' || '[]' }}
         run: |
-          cargo xtask test --list ${{ inputs.gate && '--gate' || '' }} | grep -o '^[^ ]*' |
-              jq --raw-input --null-input --raw-output --argjson extra "$EXTRA" '$extra + [inputs] |
-              map(select(startswith("manual-"))) as $host | "host=\($host)", "container=\(. - $host)"' >>"$GITHUB_OUTPUT"
+          cargo xtask test --list ${{ inputs.gate && '--gate' || '' }} | paste - - |
+              jq --raw-input --null-input --raw-output --argjson extra "$EXTRA" 'def names: map(split(" ")[0]);
+              [inputs] | (map(select(contains("a container host"))) | names) as $host |
+              "host=\($host)", "container=\($extra + names - $host)"' >>"$GITHUB_OUTPUT"
 
   container:
     needs: list
@@ -41,7 +42,7 @@ jobs:
     with:
       suites: ${{ needs.list.outputs.container }}
 
-  # Several of these start containers of their own.
+  # The suites that need "a container host", because they start a container or a chroot of their own.
   host:
     needs: list
     if: needs.list.outputs.host != '[]'

@@ -52,6 +52,7 @@ const INPUTS: &[(&str, &[Patterns])] = &[
     ("admin-api", &[&["tests/server/admin-api", "docs/openapi.yaml"]]),
     ("status-page", &[&["tests/server/status-page"]]),
     ("instructions", &[&["bench/instructions", "tests/simulation/kernel"]]),
+    ("wire-variants", &[CONFORMANCE, MANUAL, &["bindings", "CONTRIBUTING.md", "examples"]]),
     ("application", &[&["bindings", "tests/sdk/application"]]),
     ("fencing", &[PYTHON, NODE, GO, JAVA, &[
         "tests/sdk/fencing", "docs/concepts/fencing.md", "docs/reference/fence-table.md", "docs/sdks/fencing.md",
@@ -65,7 +66,7 @@ const INPUTS: &[(&str, &[Patterns])] = &[
     ("active-record", &[&["bindings/uniffi", "docs/sdks/fencing.md", "docs/sdks/ruby.md"]]),
     ("release", &[PACKAGED, CONFORMANCE, MANUAL, &["tests/release/packages", "tests/sdk/application", "tests/sdk/lifecycle"]]),
     ("packages", &[PACKAGED, MANUAL, &["CHANGELOG.md", "UPGRADING.md", "tests/release/manual", "tests/release/packages"]]),
-    ("manual-uniffi", &[&["bindings/uniffi/src", "bindings/uniffi/generator", "bindings/uniffi/swift",
+    ("swift", &[&["bindings/uniffi/src", "bindings/uniffi/generator", "bindings/uniffi/swift",
         "bindings/uniffi/uniffi.toml", "tests/release/manual", "docs/sdks/swift.md"]]),
     ("upgrade", &[&["tests/server/chaos", "deploy/monitoring"]]),
     ("rustdoc", &[&["*.rs", "tests/simulation/README.md"]]),
@@ -104,11 +105,11 @@ mod tests {
     #[test]
     fn a_change_repeats_only_the_suites_that_use_the_file() {
         for (path, suites) in [
-            ("CONTRIBUTING.md", ""),
-            ("bindings/uniffi/ruby/lib/ticketing.rb", "active-record application packages release"),
-            ("docs/operations/load-balancer.md", "rust-slow packages chaos release"),
-            ("docs/sdks/c.md", "rust-slow packages release"),
-            ("docs/sdks/python-frameworks.md", "fencing python-frameworks rust-slow packages release"),
+            ("SECURITY.md", ""),
+            ("bindings/uniffi/ruby/lib/ticketing.rb", "active-record application wire-variants packages release"),
+            ("docs/operations/load-balancer.md", "rust-slow wire-variants packages chaos release"),
+            ("docs/sdks/c.md", "rust-slow wire-variants packages release"),
+            ("docs/sdks/python-frameworks.md", "fencing python-frameworks rust-slow wire-variants packages release"),
             ("tests/server/chaos/tests/upgrade.rs", "rustdoc upgrade rust-slow chaos"),
         ] {
             assert_eq!(repeated(path).join(" "), suites, "{path}");

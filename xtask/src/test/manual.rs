@@ -22,7 +22,7 @@ pub(super) fn in_machine(name: &str, scenarios: &str) -> Result<()> {
     cargo::run(script(name)?.arg(dist::static_programs()?).env("SCENARIOS", scenarios))
 }
 
-pub(super) fn uniffi() -> Result<()> {
+pub(super) fn swift() -> Result<()> {
     cargo::build_all(&[])?;
     uniffi::generate()?;
     with_programs("swift")

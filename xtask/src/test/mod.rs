@@ -137,7 +137,7 @@ pub(crate) fn prepare(name: &str) -> Result<()> {
     check(suite).and_then(|()| build(&[suite]))
 }
 
-/// The workflows read the names from the lines that are not indented.
+/// The nightly workflow parses this: two lines for each suite, the first of which starts with its name.
 fn list(suites: &[&Suite]) -> io::Result<()> {
     for Suite { name, schedule, minutes, purpose, needs, .. } in suites {
         let schedule = match schedule {

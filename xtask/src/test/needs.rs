@@ -77,6 +77,8 @@ pub(super) const CARGO_DEB: Need =
     Need { name: "cargo-deb", build: Some(|| cargo::install_plugin("deb")), ..tools(&[]) };
 
 pub(super) const ROOT: Need = named("root", &[], tools::require_root);
+/// The nightly workflow finds this name in `--list`, and runs those suites outside its own container.
+pub(super) const CONTAINER_HOST: Need = Need { name: "a container host", ..tools(&[]) };
 pub(super) const HISTORY: Need = named("the git history", &[], releases::require);
 pub(super) const CONDA: Need = named("micromamba", &[], conda::require);
 pub(super) const POSTGRES: Need = Need { name: "PostgreSQL", ..tools(&[tools::DATABASES[0]]) };

@@ -54,7 +54,8 @@ const fn suite(
 
 const APPLICATION: &[Need] = &[PYTHON, NODE, GO, JAVA, RUBY, POSTGRES];
 const CHAOS: &[Need] = &[ROOT, tools(&["ip", "tc", "nft", "promtool", "haproxy", crate::tools::FAKETIME])];
-const KUBERNETES: &[Need] = &[ROOT, PYTHON.toolchain(), CONDA, MUSL_TARGET, tools(&["mmdebstrap", "ip"])];
+const KUBERNETES: &[Need] =
+    &[ROOT, CONTAINER_HOST, PYTHON.toolchain(), CONDA, MUSL_TARGET, tools(&["mmdebstrap", "ip"])];
 
 #[rustfmt::skip]
 pub(super) const SUITES: &[Suite] = &[
@@ -81,7 +82,7 @@ pub(super) const SUITES: &[Suite] = &[
         &[], || rust::simulate("simulation", &["--skip", "many_seeds"])),
     suite("simulation-long", Release, 12, "200 seeds of the simulation",
         &[], || rust::simulate("simulation", &["many_seeds"])),
-    suite("seeded-faults", Periodic, 25, "The simulation and the checkers detect injected bugs",
+    suite("seeded-faults", Release, 25, "The simulation and the checkers detect injected bugs",
         &[], rust::test_seeded_faults),
     suite("chaos", Release, 18, "Real clusters under process, network and disk faults", CHAOS, rust::test_chaos),
     suite("admin-api", Release, 1, "The server against its OpenAPI document",
@@ -91,7 +92,7 @@ pub(super) const SUITES: &[Suite] = &[
     suite("instructions", Release, 1, "The server's instructions per lock cycle stay within 3% of the baseline",
         &[tools(&["valgrind"])], instructions::compare),
 
-    suite("wire-variants", Periodic, 10, "The SDK suites with every byte cut and malformed frame",
+    suite("wire-variants", Release, 10, "The SDK suites with every byte cut and malformed frame",
         &[C_COMPILERS, C_TOOLS, PYTHON, NODE, GO, JAVA, RUBY], conformance::test_wire_variants),
     suite("lifecycle", Periodic, 15, "Every SDK and adapter through the same endings and host events",
         &[ROOT, PYTHON, NODE, GO, JAVA, RUBY, REDIS], lifecycle::test),
@@ -142,30 +143,30 @@ pub(super) const SUITES: &[Suite] = &[
         &[CONDA, tools(&["dpkg-shlibdeps", "help2man", "lintian", "promtool", "shellcheck", "systemd-analyze"])],
         || Report::run(lint::configuration).and(deploy::check())),
 
-    // The nightly workflow runs `manual-*` outside a container, because several start their own.
-    suite("manual-integrations", Periodic, 1, "The manual's commands for psql and Prometheus",
+    suite("psql-prometheus", Periodic, 1, "The manual's commands for psql and Prometheus",
         &[ROOT, POSTGRES, tools(&["ip", "promtool"])], || manual::with_programs("integrations")),
-    suite("manual-production", Periodic, 15, "The production example, with Prometheus",
+    suite("production-example", Periodic, 15, "The production example, with Prometheus",
         &[ROOT, HISTORY, tools(&["curl", "git", "ip", "jq", "openssl", "prometheus", "promtool", "sqlite3", "systemd-sysusers"])],
         || manual::with_programs("production")),
-    suite("manual-install", Periodic, 10, "Installation from a git URL with cargo, pip and npm",
+    suite("git-install", Periodic, 10, "Installation from a git URL with cargo, pip and npm",
         &[PYTHON.toolchain(), NODE.toolchain()], || manual::with_programs("install")),
-    suite("manual-rust", Periodic, 4, "The Rust guide in a new project", &[POSTGRES], || manual::with_programs("rust")),
-    suite("manual-uniffi", Release, 3, "The Swift guide's programs, and Swift's `hold`",
-        &[ROOT, tools(&["mmdebstrap"])], manual::uniffi),
-    suite("manual-from-source", Periodic, 5, "Builds from a clone, with an empty home directory",
+    suite("rust-guide", Periodic, 4, "The Rust guide in a new project", &[POSTGRES], || manual::with_programs("rust")),
+    suite("swift", Release, 3, "The Swift guide's programs, and Swift's `hold`",
+        &[ROOT, CONTAINER_HOST, tools(&["mmdebstrap"])], manual::swift),
+    suite("source-build", Periodic, 5, "Builds from a clone, with an empty home directory",
         &[PACKAGING, C_COMPILERS, C_TOOLS], || manual::run("from-source")),
-    suite("manual-packages", Periodic, 10, "Each package of the server, built on a minimal Debian",
-        &[ROOT, DEBIAN], || manual::run("packages")),
-    suite("manual-containers", Periodic, 5, "The image and Compose",
-        &[ROOT, PYTHON.toolchain(), MUSL_TARGET, tools(&["mmdebstrap", "ip"])], || manual::in_machine("containers", "")),
-    suite("manual-chart", Periodic, 25, "The chart's runbooks on Kubernetes", KUBERNETES, || manual::in_machine(
+    suite("server-builds", Periodic, 10, "Each package of the server, built on a minimal Debian",
+        &[ROOT, CONTAINER_HOST, DEBIAN], || manual::run("packages")),
+    suite("docker", Periodic, 5, "The image and Compose",
+        &[ROOT, CONTAINER_HOST, PYTHON.toolchain(), MUSL_TARGET, tools(&["mmdebstrap", "ip"])],
+        || manual::in_machine("containers", "")),
+    suite("helm-runbooks", Periodic, 25, "The chart's runbooks on Kubernetes", KUBERNETES, || manual::in_machine(
         "kubernetes", "install bad_values resize rotation drain deleted_volume dns_outage dead_machine")),
-    suite("manual-chart-setup", Periodic, 20, "The chart's initialization and options",
+    suite("helm-setup", Periodic, 20, "The chart's initialization and options",
         KUBERNETES, || manual::in_machine("kubernetes", "bootstrap options")),
-    suite("manual-chart-pods", Periodic, 15, "Two deleted pods, the released chart's upgrade, and IPv6", KUBERNETES,
+    suite("helm-pods", Periodic, 15, "Two deleted pods, the released chart's upgrade, and IPv6", KUBERNETES,
         || manual::in_machine("kubernetes", "two_pods chart_upgrade").and(manual::in_machine("kubernetes", "ipv6"))),
-    suite("manual-manifests", Periodic, 20, "The Kubernetes manifests, and their upgrade to the chart",
+    suite("k8s-manifests", Periodic, 20, "The Kubernetes manifests, and their upgrade to the chart",
         KUBERNETES, || manual::in_machine("kubernetes", "upgrade manifests")),
 ];
 
