@@ -30,6 +30,10 @@ use crate::types::key_status::{KeyStatus, Leader};
 /// Cheap to clone; clones share one client. Its background tasks exit on
 /// [`close`](TicketBroker::close), or when the last clone, ticket and acquire are dropped.
 ///
+/// A server without protocol extensions supports only exclusive locks with a fixed lease and a wait of up to 255 s.
+/// There, the time in the queue counts against [`Ticket::remaining`], several keys take one round trip each, and an
+/// indeterminate acquire cannot be verified.
+///
 /// ```
 /// # let server = ticketing_test_support::Server::start(&[]);
 /// # let address = server.addr().to_string();
@@ -127,6 +131,11 @@ impl TicketBroker {
     ///   never returns the lock.
     /// - `InsufficientLease`: at the last grant, this lock's lease had expired or had too little time left.
     /// - `Timeout`: can be up to 1 s late, because servers count whole seconds.
+    /// - `Busy`: also if the connection failed, and a key without a response was not granted, unless the call is
+    ///   [resolved](AcquireAll::resolve).
+    ///
+    /// After `Timeout` or `Busy` from a server, the call waits up to 1 s for its releases, but never past its deadline.
+    /// Unfinished releases continue in the background.
     pub fn acquire_all<K: AsRef<str>>(
         &self,
         keys: impl IntoIterator<Item = K>,
@@ -156,6 +165,7 @@ impl TicketBroker {
     /// the current one if that is longer.
     ///
     /// A grant has one adopter: its token ends with the first adoption, and every other one fails with `NotHeld`.
+    /// A holder that has passed on its grant without detaching it learns of the adoption at its next renewal.
     ///
     /// ```
     /// # let server = ticketing_test_support::Server::start(&[]);

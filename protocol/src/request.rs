@@ -1,4 +1,19 @@
 //! Requests and their codec.
+//!
+//! # Adding an operation
+//! `git grep -w Declare` shows a complete example.
+//!
+//! 1. **Protocol.** Add a variant and its encoding here and in `response.rs`, behind a new extension, so that a
+//!    session without it stays version 1. Update `docs/reference/protocol.md` and the test vectors.
+//! 2. **Engine.** Add a `Request` and its `Answer` to `types/`, and handle it in `requests/decide.rs`. A response
+//!    that asserts lock state must wait for its commit.
+//! 3. **Replication**, if it changes state. Add an `Effect`, its encoding in `replication/record.rs`, and its
+//!    handling in the table and the snapshot. Gate it on a new feature level, because nodes of the latest release
+//!    cannot decode it during a rolling upgrade, and describe it in `docs/internals/formats.md`.
+//! 4. **Server.** In `client/`, map it in `requests.rs` and `responses.rs`, and give it a right in `access.rs`.
+//! 5. **Client.** Add it to the session, and decide whether it is safe to retry. Expose it in the async and
+//!    blocking APIs, as a `bridge` request, and in each binding.
+//! 6. **Tests.** Extend the engine's reference model, the conformance scenarios and the simulation.
 
 use crate::direction::{Direction, Sealed};
 use crate::error::Malformed;

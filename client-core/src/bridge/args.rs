@@ -1,4 +1,30 @@
 //! Settings and arguments as a binding receives them, and their validation.
+//!
+//! # Adding an acquire option
+//! An option passes through three types, because the bindings, Rust and the protocol use different units.
+//! `git grep -w deadline client-core/src` shows a complete example.
+//!
+//! 1. Add a row to the table in this file, and convert it in `check`.
+//! 2. Add it to `AcquirePolicy` and `HoldOptions` in `config/options.rs`, and copy it in `hold.rs`. Add no field
+//!    to `AcquireOptions`, because users construct it.
+//! 3. Add a method to `Acquire` and `AcquireAll`, and to their blocking forms. `with_policy` applies it.
+//! 4. If the request or the ticket needs it, let `with_policy` copy it into `AcquireParams`. If it affects the
+//!    held lock, pass it on in `Rules`, and handle it in `state/lifecycle.rs`.
+//! 5. Check the code that repeats or resumes an acquire: `multi_lock.rs`, `recovery.rs`, `verify.rs`,
+//!    `election/leadership.rs`, `requeue.rs` and `unbounded.rs`.
+//! 6. Declare it in each SDK, as listed below, and run `cargo xtask docs`. The native halves of the Python,
+//!    Node.js and JVM SDKs read the table, and need no change.
+//! 7. Add it to the format of the conformance scenarios and to each SDK's runner, and write a scenario.
+//!
+//! | SDK | Files |
+//! |---|---|
+//! | Python | The signatures in `_broker.py` |
+//! | Node.js | `params.js` |
+//! | C | `options.rs`, and both initializers in `macros.h` |
+//! | Go | `options.go` |
+//! | Java, Kotlin | `AcquireOptions.java`, `Options.kt` |
+//! | Ruby | The signatures in `broker.rb`, and `settings.rs`, `acquire.rs` and `broker.rs` in `bindings/uniffi` |
+//! | CLI | `mod.rs`, `validate.rs` and `ignored_env.rs` in `args/`, and `commands/acquire.rs` |
 
 use std::ffi::OsString;
 use std::path::PathBuf;

@@ -1,4 +1,20 @@
 //! Errors as plain values.
+//!
+//! # Adding an error kind or a loss reason
+//! Users can match the error kinds of Rust and Java exhaustively, and also Java's loss reasons. A new one can
+//! therefore break a program that follows the manual, so prefer a new cause under an existing name. Otherwise
+//! change these files, and run `cargo xtask docs`.
+//!
+//! | Layer | Error kind | Loss reason |
+//! |---|---|---|
+//! | Core | `types/error_kind.rs` | `types/loss_reason.rs` |
+//! | Python | `_errors.py`, and its export | A docstring |
+//! | Node.js | `errors.js`, and its export | `errors.js` |
+//! | C | `status.rs` | A comment |
+//! | Go | `errors.go` | `errors.go` |
+//! | Java | `TicketException.java` | `TicketException.java` |
+//! | Ruby | `errors.rb`, and `error.rs` in `bindings/uniffi` | A comment |
+//! | CLI | `exit.rs` | |
 
 use std::error::Error as _;
 use std::panic::{self, AssertUnwindSafe};

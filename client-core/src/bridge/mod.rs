@@ -39,6 +39,17 @@
 //! client.close().run()?;
 //! # Ok::<(), ErrorInfo>(())
 //! ```
+//!
+//! # Adding a language
+//! 1. Bind this module directly, or use the C ABI, whose completion queue mirrors it.
+//! 2. Give each client or event loop one queue and one reader. Run no user code on the client thread.
+//! 3. Submit each request with a numeric tag. Claim its result immediately before the caller resumes, and cancel
+//!    the call if the caller has gone. If the claim returns `Pending`, wait for the same call again.
+//! 4. Bracket every scope with `enter` and `end`, and turn its signals into the language's cancellation. Call
+//!    `abandon` if a claimed grant never reaches the user's code. A finalizer only drops the handle.
+//! 5. Map the error kinds to the language's errors. If a step seems to need a timer or a retry, add that to the core.
+//! 6. Write a conformance runner and lifecycle subjects (`tests/sdk`), add the suite to `xtask`, and add a guide
+//!    to the manual.
 
 mod lock_info;
 

@@ -2,6 +2,9 @@
 //!
 //! The client thread keeps them queued, and each grant would block the key for a whole lease. Such a grant is released
 //! on arrival instead, before any code can use it, and its call queues again if the program recovers.
+//!
+//! This covers asyncio, greenlets, Node.js and C's completion queue. A call whose grant or wait has expired meanwhile
+//! fails with `InsufficientLease`, and is never reported as skipped.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -25,6 +25,20 @@
 //! while a renewal or release is overdue, and while there is no leader ([`watchdog`]). A session that does not
 //! respond is replaced, but only after its server has responded on a new connection ([`dial`]). Its socket
 //! stays open while TCP may still deliver an acquire ([`linger`]).
+//!
+//! # Behaviour beyond protocol version 1
+//! The client keeps one session per configured address, or two with a single address, and requests every extension
+//! that is offered. It also goes beyond the base protocol in these ways:
+//!
+//! - Waiters and holders cap the reconnect delay at 0.4 s, and dial in parallel if a handshake is slow, because
+//!   they must find a leader within a second.
+//! - After a leader change, it abandons the old leader's requests after 2 s: acquires become `Indeterminate`, and
+//!   releases are retried. With extension 2, it reattaches after 0.5 s.
+//! - It repeats a release on another connection after 1 s, so a server can receive it twice.
+//! - If it expects a domain, it treats a greeting with `self` and no `domain` like `not_active`.
+//! - After 10 s without input, it probes before an acquire, with `P` for owner 0, or `R` with token 0 in version 1.
+//! - It closes a session with pending requests after 6 s without input. In version 1, it does so only if the server
+//!   has sent a heartbeat.
 
 mod affinity;
 mod backlog;

@@ -6,6 +6,10 @@
 //!
 //! Restarting at a random ID would separate old clients better, but an ordinary client could then repeat the ID of its
 //! own minimum hold or detached grant. The sequence therefore only advances, which also preserves the call order.
+//!
+//! The gaps separate clones only if the source of randomness is reseeded after a restore. Without the feature `ring`,
+//! that depends on the application's TLS provider. Clones also share their first ID, so after a failover, the server can
+//! show one clone's address for another's lock.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 

@@ -2,6 +2,9 @@
 //!
 //! Its grant can commit when the outage ends. Every `try_hold` would then skip for a whole lease, although no block
 //! runs. A cleanup can last for minutes, so it has its own task and quota instead of delaying the background releases.
+//!
+//! The release ignores any minimum hold. The grant is left to expire if the client is closed, which does not wait for a
+//! cleanup, if the outage lasts for another lease, or if the quota is exhausted.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,20 @@
 //! A held lock as plain data, and its JSON form.
+//!
+//! # Adding a field
+//! A grant passes between processes of different languages and releases, so a new field must be optional. Earlier
+//! releases ignore it, and drop it if they pass the grant on. `git grep -w generation` shows a complete example.
+//!
+//! 1. If the server provides the value, add it to a response behind a new extension. Read it in
+//!    `session/responses.rs`, and store it in the ticket.
+//! 2. Add it to [`PortableGrant`] and its JSON form, and check that adoption preserves it. Write a 64-bit number
+//!    as a decimal string. If a ticket exposes it too, add it to `LockInfo`.
+//! 3. Convert it in each binding's files for grants, in JNI's `codec.rs`, in Go's `native.go` and `MarshalJSON`,
+//!    and in the CLI's `grant_format.rs`. Users construct grants, so keep every documented constructor.
+//! 4. In C's `grant.rs` and `event.rs`, append it at or after the struct's previous `sizeof`, and not in its tail
+//!    padding, because the caller's `size` says which fields exist.
+//! 5. If the guard needs it, change `fencing/rule.rs`. Users' fence tables are stored data, and must keep working.
+//! 6. Add a conformance scenario that detaches and adopts such a grant. Run `cargo xtask docs`, and update the
+//!    JSON in `docs/concepts/guarantees.md`.
 
 use std::time::Duration;
 

@@ -257,6 +257,10 @@ impl Ticket {
     /// in advance. The time limit is reported no earlier than `up_to`, and the lease expires a few seconds
     /// after that.
     ///
+    /// The time limit never shortens the first lease. With an `up_to` of zero, the handle only reports the coming expiry.
+    /// If that report is already due, the client first tries to renew, for half of the remaining time and at most 1 s.
+    /// Once the handle has reported a loss, nothing is renewed.
+    ///
     /// # Errors
     /// - `Unsupported`: the server does not support renewal, so the lock cannot last for `up_to`. This is
     ///   returned immediately, and the lock stays held.

@@ -134,6 +134,9 @@ impl Acquisition {
 
     /// The end of a block also reports its loss, but the process may be killed before then. This writes a single line
     /// for all keys, because a set can have hundreds.
+    ///
+    /// A lease without auto-renewal is watched only once its block has read its signal, so such a block may log nothing
+    /// before its end.
     #[cold]
     fn log_loss(&self, loss: Loss) {
         let cause = self.explain(loss.reason, || None);

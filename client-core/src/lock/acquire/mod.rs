@@ -56,6 +56,10 @@ const TIMEOUT_TOLERANCE: u64 = 2 * SECOND;
 /// client releases it immediately, however many acquires are dropped at once. If the response is lost, the
 /// client verifies the acquire in the background and releases any grant.
 ///
+/// The call can outlast its wait. It gives an unresponsive server another 5 s, or up to 11 s if it also tries to
+/// reattach on another connection, and [resolution](Self::resolve) can add 5 s more. A try-lock without a connection
+/// waits 1 s for one, or 6 s during the first name lookup.
+///
 /// ```
 /// # let server = ticketing_test_support::Server::start(&[]);
 /// # let address = server.addr().to_string();
@@ -240,6 +244,7 @@ impl Acquire {
     ///
     /// A resolved acquire also fails with `NotConnected` instead of `Timeout` if its time ends while its server is
     /// stalled or has no leader, or if no server has confirmed by its [deadline](Self::deadline) that it was queued.
+    /// That confirmation takes a round trip, or two after 10 s of idleness.
     ///
     /// The acquire fails with `InvalidInput` if it has already started.
     pub fn resolve(self) -> Self {
@@ -253,6 +258,8 @@ impl Acquire {
     /// released. With a deadline of 0, nothing is sent. It fails with `InvalidInput` if it has already started.
     ///
     /// It leaves the queue early by a tenth of the deadline, at most 100 ms, so that a grant in flight can be used.
+    /// That margin must cover a round trip and a commit, and with several keys two more round trips. Otherwise the grants
+    /// of an overloaded key are released unused.
     pub fn deadline(self, after: Duration) -> Self {
         self.configure("deadline", |this| this.deadline = Some(Deadline::new(&this.broker_ref.0, after)))
     }
