@@ -106,10 +106,16 @@ mod tests {
     fn a_change_repeats_only_the_suites_that_use_the_file() {
         for (path, suites) in [
             ("SECURITY.md", ""),
-            ("bindings/uniffi/ruby/lib/ticketing.rb", "active-record application wire-variants packages release"),
+            (
+                "bindings/uniffi/ruby/lib/ticketing.rb",
+                "active-record application wire-variants packages release",
+            ),
             ("docs/operations/load-balancer.md", "rust-slow wire-variants packages chaos release"),
             ("docs/sdks/c.md", "rust-slow wire-variants packages release"),
-            ("docs/sdks/python-frameworks.md", "fencing python-frameworks rust-slow wire-variants packages release"),
+            (
+                "docs/sdks/python-frameworks.md",
+                "fencing python-frameworks rust-slow wire-variants packages release",
+            ),
             ("tests/server/chaos/tests/upgrade.rs", "rustdoc upgrade rust-slow chaos"),
         ] {
             assert_eq!(repeated(path).join(" "), suites, "{path}");
