@@ -22,7 +22,7 @@ from unittest.mock import Mock
 import pytest
 import ticketing
 from conftest import BLOCKED, ROOT, Example, Machine
-from support import BIN, Proxy, block, eventually
+from support import BIN, Proxy, eventually
 
 sys.path.insert(0, str(ROOT / "bench/compare"))
 
@@ -34,6 +34,7 @@ EXAMPLE = ("batching", "postgresql")
 KEY = "sale"
 STOCK, MAX_BATCH, MAX_WAITING = 1000, 100, 1000
 MODULES = str(ROOT / "examples/batching/python")
+PROGRAM = Path(MODULES, "main.py").read_text()
 
 DRIVERS: dict[str, list[str | Path]] = {
     "asyncio": [sys.executable, Path(__file__).parent / "batching/driver.py"],
@@ -300,16 +301,15 @@ def test_a_shutdown_fails_the_running_batch_and_all_later_callers(shop: Shop) ->
     assert shop.outcomes("hang", "a", "b") == [None] * 3
 
 
-def test_the_program_in_the_manual(example: Example) -> None:
-    program = block("docs/concepts/hot-keys.md", "python", "Batcher")
-    assert example.start(sys.executable, "-c", program, PYTHONPATH=MODULES).wait_exit() == (0, "500 seats\n")
+def test_the_program_sells_500_seats_in_five_batches(example: Example) -> None:
+    assert example.start(sys.executable, "-c", PROGRAM, PYTHONPATH=MODULES).wait_exit() == (0, "500 seats\n")
     assert example.query("SELECT count(*), count(DISTINCT xmin::text) FROM orders") == (500, 5)
 
 
-def test_the_program_in_the_manual_exits_on_ctrl_c_while_the_database_hangs(example: Example) -> None:
+def test_the_program_exits_on_ctrl_c_while_the_database_hangs(example: Example) -> None:
     # A background job inherits an ignored SIGINT.
     program = "import signal; signal.signal(signal.SIGINT, signal.default_int_handler)\n"
-    program += block("docs/concepts/hot-keys.md", "python", "Batcher")
+    program += PROGRAM
     example.database.run(COMMIT_HOOK)
     example.query("SELECT pg_advisory_lock(1)")
     with closing(Proxy(Mock(address=f"127.0.0.1:{example.env['PGPORT']}"))) as proxy:
