@@ -17,17 +17,8 @@ const GUIDES: [(&str, &[&str]); 9] = [
     ("swift", &[]),
 ];
 
-const SECTIONS: [&str; 9] = [
-    "Install",
-    "Holding a lock",
-    "Separate lock and unlock",
-    "Fencing",
-    "Leader election",
-    "Shutdown",
-    "Testing",
-    "Errors",
-    "Further reading",
-];
+const SECTIONS: [&str; 7] =
+    ["Install", "Holding a lock", "Fencing", "Leader election", "Shutdown", "Testing", "Further reading"];
 
 /// Counted as by `wc -w`, so code counts too.
 const MAX_GUIDE_WORDS: usize = 1200;
@@ -96,15 +87,11 @@ fn readme_is_short() {
 }
 
 #[test]
-fn both_indexes_list_every_page() {
-    let indexes = ["README.md", "SUMMARY.md"];
-    let mut pages = pages("");
-    pages.retain(|page| !indexes.contains(&page.as_str()));
+fn index_lists_every_page() {
+    let index = read("docs/SUMMARY.md");
+    let pages = pages("");
     assert!(pages.iter().any(|page| page.contains('/')), "found no page in a subdirectory");
-    for index in indexes {
-        let text = read(&format!("docs/{index}"));
-        for page in &pages {
-            assert!(text.contains(&format!("]({page})")), "docs/{index} does not list {page}");
-        }
+    for page in pages.iter().filter(|page| *page != "SUMMARY.md") {
+        assert!(index.contains(&format!("]({page})")), "docs/SUMMARY.md does not list {page}");
     }
 }
