@@ -384,7 +384,8 @@ killed or stopped. After a forwarded SIGTERM, the lock stays held until all of t
 have exited.
 
 Signals are forwarded: HUP, USR1 and USR2 only to the command itself. The command
-gets the terminal and the standard streams. ticketing writes only to stderr.";
+gets the terminal and the standard streams. ticketing writes only to stderr.
+The man page (ticketing man hold | man -l -) has the rules for signals and terminals.";
 
 /// Acquire a lock and leave it held, with a fixed lease.
 ///
@@ -530,7 +531,10 @@ pub(crate) struct Ping {
 #[derive(Args, Debug)]
 #[command(after_help = "\
 One cycle is acquire, increment, release. Results depend on this host and the
-network as well as on the servers.
+network as well as on the servers. The first failed cycle aborts the run.
+
+The JSON fields are workload, tasks, keys, cycles, secs, cycles_per_sec, p50_us,
+p99_us, max_us (latencies from acquire through release), errors, error and violations.
 
 Examples:
   ticketing bench contended

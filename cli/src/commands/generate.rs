@@ -33,8 +33,7 @@ pub(crate) fn man(args: &args::Man) -> Result<u8, Failure> {
         };
         command = page.clone();
     }
-    let mut text = Vec::new();
-    page(command).render(&mut text).map_err(|error| Failure::system("cannot render the man page", error))?;
+    let text = render(command).map_err(|error| Failure::system("cannot render the man page", error))?;
     to_stdout(&text)
 }
 
@@ -47,14 +46,20 @@ fn page(mut command: Command) -> Man {
     Man::new(command).source(concat!("ticketing ", env!("CARGO_PKG_VERSION"))).manual("Ticketing")
 }
 
+/// Renders a page. That of `hold` also has sections that are too long for `--help`.
+fn render(command: Command) -> io::Result<Vec<u8>> {
+    let sections = if command.get_name() == "hold" { include_str!("hold.roff") } else { "" };
+    let mut text = Vec::new();
+    page(command).render(&mut text)?;
+    text.extend(sections.bytes());
+    Ok(text)
+}
+
 fn write_all(command: &Command, dir: &Path) -> io::Result<()> {
     fs::create_dir_all(dir)?;
     let others = command.get_subcommands().filter(|command| command.get_name() != "help");
     for command in iter::once(command).chain(others) {
-        let page = page(command.clone());
-        let mut text = Vec::new();
-        page.render(&mut text)?;
-        fs::write(dir.join(page.get_filename()), text)?;
+        fs::write(dir.join(page(command.clone()).get_filename()), render(command.clone())?)?;
     }
     Ok(())
 }

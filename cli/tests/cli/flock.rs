@@ -1,5 +1,5 @@
 //! Runs the same commands under `flock` and `ticketing hold`. Output and exit status must agree, except for the
-//! differences that the manual lists.
+//! differences that the man page lists.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
@@ -11,7 +11,7 @@ use ticketing_test_support::{Server, Signal, TIMEOUT, wait_until};
 
 use self::Context::{NoTerminal, Pipeline, Script, ScriptPipeline, Terminal};
 use self::Step::{Expect, Kill, KillJob, Stopped, Type};
-use crate::common::{CommandRunExt as _, TICKETING, first_line, shell, state};
+use crate::common::{CommandRunExt as _, TICKETING, bare, first_line, shell, state};
 use crate::terminal::{CTRL_C, CTRL_Z, Session};
 
 const SCRIPTS: [(&str, &str); 10] = [
@@ -131,11 +131,10 @@ fn agree(contexts: &[Context], line: &str, steps: &[Step], shown: &str) {
     });
 }
 
-/// Checks the manual's row `case`. The first text must appear only under `flock`, the second under `ticketing`.
+/// Checks the man page's entry `case`. The first text must appear only under `flock`, the second under `ticketing`.
 fn differ(case: &str, contexts: &[Context], line: &str, steps: &[Step], texts: [&str; 2]) {
-    let manual =
-        fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/cli.md")).unwrap();
-    assert!(manual.contains(&format!("\n| {case}")), "the manual does not list {case:?}");
+    let page = bare().run_with(["man", "hold"]).expect(0).stdout;
+    assert!(page.contains(&format!("\n.TP\n{case}")), "the man page does not list {case:?}");
     compare(contexts, line, steps, |flock, hold| {
         assert!(
             flock.contains(texts[0]) && !hold.contains(texts[0]) && hold.contains(texts[1]),
@@ -230,19 +229,13 @@ fn other_users() {
 #[ignore = "requires flock, setsid and bash"]
 fn deliberate_differences() {
     differ(
-        "The command runs `kill 0`",
+        "The command runs kill 0",
         &[Script, NoTerminal],
         "$A sh -c 'kill 0'",
         &[],
         ["code:143", "went-on:143"],
     );
-    differ(
-        "The command runs `kill 0`",
-        &[Script],
-        "$A sh -c 'kill -INT 0'",
-        &[],
-        ["code:130", "went-on:130"],
-    );
+    differ("The command runs kill 0", &[Script], "$A sh -c 'kill -INT 0'", &[], ["code:130", "went-on:130"]);
     differ("SIGTERM", &[Pipeline, NoTerminal], "$A sh outlive", &[Kill], ["alive", ":143"]);
     differ("The command handles Ctrl-C", &[Terminal, Script], "$A sh catch", INTERRUPT, [":130", ":4"]);
     let filter = "$A bash -c 'echo text | tee >(sleep 15; echo filtered)'";

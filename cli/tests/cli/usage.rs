@@ -18,6 +18,7 @@ fn generates_completions_and_man_pages() {
     // The usage line matches `--help` once roff escapes are removed.
     let page = bare().run_with(["man", "hold"]).expect(0).stdout.replace('\\', "");
     assert!(page.contains("[OPTIONS] <KEY> -- <COMMAND>"), "{page}");
+    assert!(page.contains("\n.SH SIGNALS\n"), "{page}");
     let dir = tempfile::tempdir().unwrap();
     let mut command = bare();
     command.arg("man").arg("--dir").arg(dir.path().join("man1"));
