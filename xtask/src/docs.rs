@@ -1,5 +1,7 @@
 //! Committed files that are generated from the code.
 
+mod regions;
+
 use std::fs;
 use std::process::{Command, Stdio};
 
@@ -7,15 +9,20 @@ use anyhow::{Context as _, Result, ensure};
 
 use crate::{cargo, paths, python};
 
-type Generator = fn() -> Result<Vec<u8>>;
+/// Takes the path of a file, and returns the contents that it should have.
+type Generator = fn(&str) -> Result<Vec<u8>>;
 
 /// The packages that the generators need.
-const PACKAGES: [&str; 3] = ["ticketing-server", "ticketing-c", "ticketing-python"];
+const PACKAGES: [&str; 4] = ["ticketing-server", "ticketing-cli", "ticketing-c", "ticketing-python"];
 
-const FILES: [(&str, Generator); 3] = [
-    ("docs/reference/settings.md", settings),
-    ("bindings/c/include/ticketing.h", c_header),
-    ("bindings/python/python/ticketing/_ticketing.pyi", python::stub),
+const FILES: [(&str, Generator); 7] = [
+    ("docs/alerts.md", regions::refresh),
+    ("docs/operations/monitoring.md", regions::refresh),
+    ("docs/reference/cli.md", regions::refresh),
+    ("docs/reference/errors.md", regions::refresh),
+    ("docs/reference/settings.md", |_| settings()),
+    ("bindings/c/include/ticketing.h", |_| c_header()),
+    ("bindings/python/python/ticketing/_ticketing.pyi", |_| python::stub()),
 ];
 
 fn settings() -> Result<Vec<u8>> {
@@ -31,7 +38,8 @@ fn c_header() -> Result<Vec<u8>> {
 pub(crate) fn write() -> Result<()> {
     cargo::build(&PACKAGES)?;
     for (path, generate) in FILES {
-        fs::write(paths::root().join(path), generate()?).with_context(|| format!("cannot write {path}"))?;
+        fs::write(paths::root().join(path), generate(path)?)
+            .with_context(|| format!("cannot write {path}"))?;
         println!("{path}");
     }
     Ok(())
@@ -43,7 +51,7 @@ pub(crate) fn compare() -> Result<()> {
     let mut stale = Vec::new();
     for (path, generate) in FILES {
         let committed = fs::read(paths::root().join(path)).with_context(|| format!("cannot read {path}"))?;
-        if committed != generate()? {
+        if committed != generate(path)? {
             stale.push(path);
         }
     }

@@ -96,7 +96,7 @@ enum Task {
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         args: Vec<String>,
     },
-    /// Regenerate docs/reference/settings.md, ticketing.h and the type definitions for Node and Python.
+    /// Regenerate the manual's references, ticketing.h and the type definitions for Node and Python.
     Docs,
     /// Build the manual and the API references into target/site, and check their links.
     Site,

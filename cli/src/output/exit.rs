@@ -1,4 +1,4 @@
-//! Exit codes of `ticketing` itself. The code, the help and the man pages share this table.
+//! Exit codes of `ticketing` itself. The code, the help, the man pages and the manual share this table.
 //!
 //! The values avoid codes that commands commonly return: small numbers, `sysexits`
 //! (except the two used here with their standard meaning), 100 and 101 (package
@@ -20,7 +20,7 @@ pub(crate) enum Exit {
     Violation = 80,
     /// the wait timed out; the lock was not acquired
     Timeout = 102,
-    /// the server rejected the request as busy, or limited a renewal
+    /// the server rejected the request as busy, or limited a renewal; status: none is ready
     Busy = 103,
     /// no server responded in time; it is safe to retry
     NotConnected = 104,

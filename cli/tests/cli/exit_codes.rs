@@ -1,8 +1,6 @@
-//! Triggers every exit code, and checks that `--help` and the docs list the same codes.
+//! Triggers every exit code.
 
-use std::collections::BTreeMap;
 use std::fs;
-use std::path::Path;
 use std::time::Duration;
 
 use ticketing_test_support::{Authority, Raw, Server, TIMEOUT, wait_until};
@@ -328,32 +326,4 @@ fn violation() {
         assert!(run.json()["violations"].as_u64().unwrap() > 0, "{run:?}");
         assert!(run.stderr.contains("mutual exclusion violated"), "{run:?}");
     }
-}
-
-/// Extracts the code and name from each line that starts with a number.
-fn rows<'a>(lines: impl Iterator<Item = &'a str>, delimiter: char) -> BTreeMap<u8, String> {
-    lines
-        .filter_map(|line| {
-            let line = line.trim_start_matches(['|', ' ']);
-            let digits = line.find(|c: char| !c.is_ascii_digit())?;
-            let code: u8 = line[..digits].parse().ok()?;
-            let rest = line[digits..].trim_start_matches(['|', ' ']);
-            let name = rest.split(delimiter).next()?.trim().trim_matches('`').to_owned();
-            Some((code, name))
-        })
-        .filter(|(code, _)| *code != 0 && *code != 128)
-        .collect()
-}
-
-#[test]
-fn help_and_docs_list_the_same_exit_codes() {
-    let help = bare().run_with(["--help"]).expect(0).stdout;
-    let (_, help) = help.split_once("Exit codes:").unwrap();
-    let help = rows(help.lines(), ':');
-    let manual = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference/cli.md");
-    let manual = fs::read_to_string(manual).unwrap();
-    let (_, manual) = manual.split_once("## Exit codes").unwrap();
-    let manual = rows(manual.lines().filter(|line| line.starts_with("| ")), '|');
-    assert_eq!(help, manual);
-    assert_eq!(help.len(), 18);
 }

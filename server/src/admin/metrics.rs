@@ -1,5 +1,19 @@
 //! Renders the metrics in the Prometheus text format. Values are counted where the events happen
 //! and only formatted here. A key is never used as a label.
+//!
+//! # Adding a metric
+//! `git grep ticketing_event_log_dropped_total` shows a complete example.
+//!
+//! 1. Count it where the event happens: connections and requests in `counters.rs`, the engine's decisions in
+//!    its `Stats`, latencies in `driver/timings.rs`, and Raft and membership in the cluster's `Status`.
+//! 2. Export it here, with a help text. Start the name with `ticketing_`, and end that of a counter with
+//!    `_total`. A limit has the name of its usage metric, with the suffix `_max`.
+//! 3. Bound its labels, because every label value is a new series. Show a client's name only if
+//!    `may_name_clients` is set, because other callers may not read lock details.
+//! 4. Cause the event in a process test, and read the value with `Server::metric`.
+//! 5. If it shows a fault, add an alert to `deploy/monitoring/alerts.yml`. In `alerts.test.yml`, add a case in
+//!    which the alert fires, and add the metric to the case "a healthy cluster".
+//! 6. Name the alert in a region of `docs/alerts.md`, run `cargo xtask docs`, and add a line to the changelog.
 
 mod page;
 #[cfg(target_os = "linux")]
@@ -45,7 +59,7 @@ pub(crate) fn render(admin: &Admin, may_name_clients: bool) -> prometheus::Resul
     locks(page, shared, report);
     page.gauge(
         "ticketing_oldest_waiter_age_seconds",
-        "Time that the oldest waiter has been queued on this leader, excluding election candidates.",
+        "Time that the oldest waiter has been queued on this leader, excluding election candidates. It stops growing after 18 hours.",
         admin.symptoms.oldest_wait_secs(),
     );
     oldest_hold(page, admin, may_name_clients);
@@ -124,7 +138,7 @@ fn histograms(page: &mut Page, report: &Report, cluster: Option<&Status>) {
     );
     page.histogram(
         "ticketing_queue_duration_seconds",
-        "Time from the arrival of an acquire to its grant, for acquires that were queued.",
+        "Time from the arrival of a queued acquire, or the last extension of its wait, to its grant.",
         &timings.queue,
     );
     if cluster.is_some() {
@@ -258,7 +272,7 @@ fn certificates(page: &mut Page, shared: &Shared) {
 
 fn locks(page: &mut Page, shared: &Shared, report: &Report) {
     let (engine, limits) = (&report.engine, &shared.limits.engine);
-    page.gauge("ticketing_held_locks", "Locks that are held.", engine.held);
+    page.gauge("ticketing_held_locks", "Keys that are held.", engine.held);
     page.gauge("ticketing_held_locks_max", "Limit of held locks; each share counts.", limits.held.into());
     page.gauge(
         "ticketing_holders",

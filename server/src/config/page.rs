@@ -56,7 +56,7 @@ Each of these is an error that names the line:
 The server does not start with such a file. A reload skips it, and keeps its previous version. At startup, a tenant's file disables only its credential.
 The server accepts a secret with quotes or a `NAME=` prefix, and logs a warning.
 
-Generate secrets with `openssl rand -hex 32`. About one in 4,000 base64 secrets of only 16 bytes resembles words by chance, and is rejected next to another secret.
+Generate secrets with `openssl rand -hex 32`. A short base64 secret can resemble words by chance.
 ";
 
 const TABLE_HEAD: &str = "| Flag | Environment | Default | Description |\n| --- | --- | --- | --- |\n";
@@ -75,7 +75,7 @@ resembles a known one, the server logs a suggestion.
 A relative path in the file is relative to the file's directory; in a flag or variable, to the working directory.
 The server expands neither `~` nor `$NAME`. In a flag or variable, a new `data-dir` or `state-dir` needs an absolute path.
 
-Env files can leave quotes, surrounding whitespace or a trailing comment in a variable. The server removes them, except from a
+The server removes the quotes, whitespace or trailing comment that an env file can leave in a variable, except from a
 secret, and from a path that exists as written. With `--log-level debug`, the server logs the settings that it has read.
 
 With little memory or few file descriptors, the `--max-*` defaults are [lower than listed](../operations/sizing.md#default-limits).

@@ -59,9 +59,10 @@ fn every_alert_is_documented_and_tested_firing_and_silent() {
     let names: Vec<_> = alerts.lines().filter_map(|line| line.trim().strip_prefix("- alert: ")).collect();
     assert!(names.len() > 10, "{names:?}");
     for name in names {
-        assert!(docs.contains(&format!("\n## {name}\n")), "docs/alerts.md has no section {name}");
-        let link = format!("docs/alerts.md#{}\n", name.to_lowercase());
-        assert!(alerts.contains(&link), "{name} does not link to its section");
+        let anchor = name.to_lowercase();
+        assert!(docs.contains(&format!("<a id=\"{anchor}\">")), "no region of docs/alerts.md lists {name}");
+        let link = format!("docs/alerts.md#{anchor}\n");
+        assert!(alerts.contains(&link), "{name} does not link to its runbook");
         assert!(tests.contains(&format!("alertname=\"{name}\"")), "{name} never fires in the rule tests");
     }
 
