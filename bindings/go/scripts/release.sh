@@ -64,7 +64,7 @@ package native
 import "runtime"
 
 var _ int = runtime.GOOS + "/" + runtime.GOARCH +
-	" with this libc has no library in this Ticketing release: see docs/sdks/building.md#go"
+	" with this libc has no library in this Ticketing release: see CONTRIBUTING.md#go"
 END
 
 # The commit depends only on its inputs, not on the time or the user's configuration.

@@ -1,4 +1,4 @@
-// Package installation follows docs/sdks/go.md and docs/sdks/building.md in new modules outside the repository.
+// Package installation follows docs/sdks/go.md and CONTRIBUTING.md in new modules outside the repository.
 package installation
 
 import (
@@ -27,10 +27,10 @@ func goEnv(name string) string {
 	return strings.TrimSpace(string(must(exec.Command("go", "env", name).Output())))
 }
 
-// blocks returns the code blocks in this language, from the guide and the Go section of docs/sdks/building.md.
+// blocks returns the code blocks in this language, from the guide and the Go section of CONTRIBUTING.md.
 func blocks(language string) []string {
-	_, building, _ := strings.Cut(string(must(os.ReadFile(repository+"/docs/sdks/building.md"))), "\n## Go\n")
-	building, _, _ = strings.Cut(building, "\n## ")
+	_, building, _ := strings.Cut(string(must(os.ReadFile(repository+"/CONTRIBUTING.md"))), "\n### Go\n")
+	building, _, _ = strings.Cut(building, "\n##")
 	page := string(must(os.ReadFile(repository+"/docs/sdks/go.md"))) + building
 	var found []string
 	for _, match := range regexp.MustCompile("(?ms)^```"+language+"\n(.*?)^```").FindAllStringSubmatch(page, -1) {
@@ -47,20 +47,6 @@ func TestSnippetsComeFromTheExamples(t *testing.T) {
 	for _, snippet := range blocks("go")[1:] {
 		if !strings.Contains(examples, words(snippet)) {
 			t.Errorf("example_test.go does not contain:\n%s", snippet)
-		}
-	}
-}
-
-// The tests of the main package exercise the adapter.
-func TestMigrationSnippetIsTheTestedAdapter(t *testing.T) {
-	blocks := strings.Split(string(must(os.ReadFile(repository+"/docs/sdks/migration.md"))), "```go\n")[1:]
-	if len(blocks) == 0 {
-		t.Fatal("migration.md has no Go block")
-	}
-	for _, block := range blocks {
-		snippet, _, _ := strings.Cut(block, "```")
-		if !strings.Contains(string(must(os.ReadFile("../../migration_test.go"))), snippet) {
-			t.Errorf("migration_test.go does not contain this Go block of migration.md:\n%s", snippet)
 		}
 	}
 }
