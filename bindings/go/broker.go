@@ -5,13 +5,14 @@
 // for concurrent use. Every error is an [*Error], the error of a context, or one that the caller's function returned.
 //
 // To lock and unlock in separate functions, use [AsHold]. For a comparison of the calls, see
-// https://github.com/ticketing-lock/ticketing/blob/main/docs/sdks/calls.md.
+// https://github.com/ticketing-lock/ticketing/blob/main/docs/sdks/languages.md#choosing-a-call.
 //
 // With [testing/synctest], create the client outside the bubble. The fake clock then stands still only during a call,
 // and leases always use real time. Inside the bubble, a signal arrives when you check the ticket's context or the clock
 // advances. A client that is created inside stops the clock until it is closed, like any open network connection.
 //
-// The package links the Rust client statically through cgo. For installation, see
+// The package links the Rust client statically through cgo. On Windows, each client occupies one more thread. For
+// installation, see
 // https://github.com/ticketing-lock/ticketing/blob/main/docs/sdks/go.md.
 package ticketing
 

@@ -195,12 +195,6 @@
             </modules>
         </profile>
         <profile>
-            <id>seat-sale</id>
-            <modules>
-                <module>../../examples/seat-sale/shops/java</module>
-            </modules>
-        </profile>
-        <profile>
             <id>compare</id>
             <modules>
                 <module>../../bench/compare/java</module>

@@ -107,7 +107,7 @@ pub use types::key_status::{KeyStatus, Leader};
 pub use types::loss_reason::LossReason;
 pub use types::share::Share;
 
-// Compiles the examples in the guide as doctests.
+// Compiles the examples in the guide as doctests. The one that needs sqlx is marked `rs`, which rustdoc skips.
 #[cfg(doctest)]
 #[doc = include_str!("../../docs/sdks/rust.md")]
 struct Manual;

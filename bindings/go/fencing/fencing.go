@@ -19,7 +19,11 @@ import (
 // Dialect is a kind of database.
 type Dialect string
 
-// The supported databases.
+// The supported databases. The tested drivers are jackc/pgx/v5/stdlib, lib/pq, go-sql-driver/mysql (with MariaDB) and
+// mattn/go-sqlite3.
+//
+// On MySQL, DDL after [Fence.Guard] commits the transaction, so later writes are not fenced. For SQLite, add
+// _txlock=immediate to the data source name.
 const (
 	PostgreSQL Dialect = "postgresql"
 	MySQL      Dialect = "mysql" // also MariaDB

@@ -17,7 +17,8 @@ import (
 var ErrNotLeader = errors.New("ticketinggocron: not the leader")
 
 // Elector runs jobs only on the leader. Create one with [NewElector], pass [Elector.SchedulerOption] and
-// [Elector.MonitorOption] to [gocron.NewScheduler], and call [Elector.Run].
+// [Elector.MonitorOption] to [gocron.NewScheduler], and call [Elector.Run]. Clocks must be synchronized only for a run
+// that is due during a handover.
 type Elector struct {
 	broker      *ticketing.Broker
 	name, value string

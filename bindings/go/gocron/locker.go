@@ -1,5 +1,8 @@
 // Package ticketinggocron makes a gocron job run on only one of the hosts that schedule it. A [Locker] chooses
 // the host for each run, and an [Elector] runs all jobs on an elected leader.
+//
+// Close the client after the scheduler's Shutdown. A running job then keeps its lock for gocron's stop timeout and the
+// client's drain timeout.
 package ticketinggocron
 
 import (
@@ -31,11 +34,13 @@ type Locker struct {
 
 var _ gocron.Locker = (*Locker)(nil)
 
-// NewLocker returns a locker that uses the key [ticketing.KeyFor](prefix + job name).
+// NewLocker returns a locker that uses the key [ticketing.KeyFor](prefix + job name). A job without a name has
+// that of its function.
 //
 // A lock stays held for at least minHold, so that a host with a late clock does not repeat a short job.
 // Choose more than the clock skew between the hosts, and less than the interval of the job.
-// [ticketing.HoldAtLeast] describes the limits.
+// [ticketing.HoldAtLeast] describes the limits. The minimum also applies after a failed run, so a retry is skipped
+// until it ends.
 //
 // The lease is 15 s, and is auto-renewed for up to a day. [ticketing.Lease] and [ticketing.Keep] override that.
 // Invalid arguments are returned and logged by [Locker.Lock].
@@ -54,7 +59,7 @@ func NewLocker(broker *ticketing.Broker, prefix string, minHold time.Duration, o
 // Lock tries once to acquire the lock of a job. It fails with [ticketing.ErrTimeout] if the job is running, here or on
 // another host, is within its minimum hold, or has already run; see [Locker.HoldUntilNextRun]. gocron skips the run
 // after any error, and reports the error only to a [gocron.AfterLockError] listener, so Lock logs every error except
-// ErrTimeout and a cancellation.
+// ErrTimeout and a cancellation. A loss is logged too, because gocron discards the result of the unlock.
 func (l *Locker) Lock(ctx context.Context, job string) (_ gocron.Lock, err error) {
 	defer func() {
 		if err != nil && !errors.Is(err, ticketing.ErrTimeout) && !errors.Is(err, context.Canceled) {
@@ -92,8 +97,8 @@ func (l *Locker) Lock(ctx context.Context, job string) (_ gocron.Lock, err error
 
 // Ticket returns the lock of a job that is running in this process, or nil. gocron cannot interrupt a job whose lock
 // is lost, so call this from the job, and use the ticket's context and fencing token. Do not release the ticket.
-// Its context is also cancelled when the scheduler stops. The lock stays held until the job returns or
-// [ticketing.Broker.Close] stops waiting for it, so close the client after Shutdown.
+// Its context is also cancelled when the scheduler stops or the job is removed. The lock stays held until the job
+// returns or [ticketing.Broker.Close] stops waiting for it, so close the client after Shutdown.
 func (l *Locker) Ticket(job string) *ticketing.Ticket {
 	if l == nil {
 		return nil

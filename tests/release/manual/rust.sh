@@ -49,7 +49,7 @@ EOF
 
 step "complete programs"
 block docs/sdks/rust.md rust,no_run "tokio::main" | run | grep 'acquired, token [0-9]'
-block docs/sdks/rust.md rust,no_run "blocking" | run | grep 'acquired, token [0-9]'
+block client-core/reference.md rust,no_run "blocking" | run | grep 'acquired, token [0-9]'
 
 step functions
 block docs/sdks/rust.md rust,no_run "fn start_scheduler" | sed 's|/\* … \*/|std::future::pending::<()>().await|' | called_by '
@@ -59,11 +59,6 @@ block docs/sdks/rust.md rust,no_run "fn start_scheduler" | sed 's|/\* … \*/|st
     }
     elector.stop().await;
     assert!(broker.leader("scheduler").await?.is_none());' | run timeout 600
-block docs/sdks/rust.md rust,no_run "fn begin_upload" | called_by '
-    let guard = begin_upload(&broker).await?;
-    assert!(take("upload:7").await.is_err());
-    finish_upload(guard).await?;
-    take("upload:7").await?.release().await?;' | run
 block docs/sdks/rust.md rust,no_run "fn export_until" | sed 's|/\* … \*/|std::future::pending::<()>().await|' | called_by '
     let worker = TicketBroker::from_env()?;
     let is_held = async {
@@ -73,10 +68,6 @@ block docs/sdks/rust.md rust,no_run "fn export_until" | sed 's|/\* … \*/|std::
     };
     export_until(&worker, is_held).await?;
     take("export").await?.release().await?;' | run timeout 600
-block client-core/reference.md rust,no_run "fn nightly" | sed 's|/\* … \*/|println!("done")|' | called_by '
-    nightly(&broker).await?;
-    let _held = take("report").await?;
-    assert!(nightly(&broker).await.unwrap_err().is_timeout());' | run | grep -x "done"
 block client-core/reference.md rust,no_run "fn move_money" | sed 's|/\* .* \*/|println!("{} {}", accounts[0].token(), accounts[1].token())|' | called_by '
     move_money(&broker, "b", "a").await?;
     let _both_are_free = (take("a").await?, take("b").await?);' | run | grep -xE '[0-9]+ [0-9]+'
@@ -91,7 +82,7 @@ block client-core/reference.md rust,no_run "fn candidate" | called_by '
 step fencing
 cargo add --quiet ticketing --features fencing-postgres
 cargo add --quiet sqlx@0.9 --no-default-features --features runtime-tokio
-block docs/sdks/fencing.md rust,no_run "fn sell" | called_by '
+block docs/sdks/rust.md rs "fn sell" | called_by '
     let pool = sqlx::PgPool::connect_with(Default::default()).await?;
     sqlx::raw_sql(fencing::postgres::SCHEMA).execute(&pool).await?;
     sqlx::raw_sql("CREATE TABLE seats AS SELECT 12 AS id, NULL AS buyer").execute(&pool).await?;

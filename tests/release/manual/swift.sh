@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Compiles the Swift guide's programs and the tests of `hold` with the generated binding, and runs them against a server.
-# `cargo xtask test manual-uniffi` generates it and runs this script.
+# `cargo xtask test swift` generates it and runs this script.
 #
 # Requires swiftc. If it is missing and the script runs as root on Debian, the script creates a Debian 13
 # chroot in target/tools and runs there, because Debian 12 does not package Swift.

@@ -77,7 +77,7 @@ func TestDocumentationQuotesTheExamples(t *testing.T) {
 		return string(text)
 	}
 	blocks := regexp.MustCompile("(?s)```go\n(.*?)```").FindAllStringSubmatch(read("../../../../docs/sdks/go-integrations.md"), -1)
-	modules := []string{"../../gocron", "../../gocron", "../../goose", "../../otel"}
+	modules := []string{"../../gocron", "../../goose", "../../otel"}
 	if len(blocks) != len(modules) {
 		t.Fatalf("got %d code blocks, want %d", len(blocks), len(modules))
 	}

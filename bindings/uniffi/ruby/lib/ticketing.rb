@@ -48,6 +48,12 @@ require_relative 'ticketing/broker'
 #
 # If the program has loaded ActiveRecord, every grant clears the caller's query caches, and a call with a block raises
 # InvalidInput inside a transaction, except that of a transactional test. Models get FencedTransaction.
+# The gem cannot distinguish a test's transaction from your own <tt>transaction(joinable: false)</tt>, so do not lock or
+# fence inside that. An +after_commit+ callback runs inside its caller's hold, so it must not lock the same key.
+# A waiting call keeps its database connection, so that settings such as +search_path+ stay in effect.
+#
+# With Ruby 3.1.2 and ffi 1.15, as in Debian 12, any program that calls ffi from a thread can occasionally crash during
+# exit ({Ruby bug 19580}[https://github.com/ruby/ruby/pull/7663]).
 #
 # An argument of the wrong type raises TypeError. Tokens are Integers of up to 64 bits. The client writes a warning to
 # standard error if an election has no server, a credential file is unusable, or a lock is left to expire.
@@ -65,7 +71,8 @@ module Ticketing
   end
 
   # Returns the SQL statement that creates the fence table for FencedTransaction#fenced_transaction, in the dialect of
-  # an ActiveRecord +connection+. In a migration: <tt>execute Ticketing.fence_schema(connection)</tt>.
+  # an ActiveRecord +connection+. In a migration: <tt>execute Ticketing.fence_schema(connection)</tt>. The table also
+  # works when it is loaded from +schema.rb+.
   #
   # Raises InvalidInput for an unsupported database or an invalid +table+ name.
   def self.fence_schema(connection, table: nil)

@@ -22,7 +22,6 @@ class DocsTest < Minitest::Test
         file.write("$stdout.sync = true\n", source.gsub(/[\w.-]+:5225/, address))
         file.flush
         env = { 'TICKETING_SERVERS' => address }
-        env['TICKETING_CLIENT_SECRET'] = 'a secret of 16+ bytes' if source.include?('CLIENT_SECRET')
         program = child(env, RbConfig.ruby, file.path)
         assert_stops_gracefully(program, address) if source.include?('exporting the next page')
         assert_predicate program.status, :success?, "#{source}\n#{program.lines.join}"

@@ -14,7 +14,7 @@ module Ticketing
     # <tt>schema.name</tt> (default: +ticketing_fence+); Ticketing.fence_schema creates it.
     #
     # The block's queries are not served from an earlier query cache, but a record that was loaded before the call can
-    # be outdated, so reload it inside the block.
+    # be outdated, so reload it inside the block. That discards unsaved changes, so assign attributes afterwards.
     #
     # Raises a FencingError if the guard rejects the ticket, and InvalidInput inside another transaction on this
     # database, except that of a transactional test. The block does not run in either case. Database errors pass

@@ -9,7 +9,7 @@ require 'logger'
 
 # The manual's examples that are files of a Rails application. Each starts with its path in a comment.
 module Manual
-  PAGES = %w[ruby.md fencing.md].map { File.expand_path("../../../../../docs/sdks/#{_1}", __dir__) }.freeze
+  PAGES = %w[../../../../../docs/sdks/ruby.md ../../reference.md].map { File.expand_path(_1, __dir__) }.freeze
 
   def self.load(path)
     blocks = PAGES.flat_map { File.read(_1, encoding: 'UTF-8').scan(/^```ruby\n(.*?)^```/m).flatten }

@@ -19,6 +19,10 @@ import org.jspecify.annotations.Nullable;
  * logged within about a second. So is a thread that ends without unlocking: its ticket then signals a loss, and the lease
  * is left to expire. A pooled thread does not end with its task, so always unlock in a {@code finally} block.
  *
+ * <p>Only the thread that locked can unlock. To unlock on another thread, return a future from the block of
+ * {@link TicketBroker#holdAsync}, and complete it there. For a lock that must outlast {@code main}, use an
+ * {@link Elector}. Closing the client treats a held lock like a running block.
+ *
  * <p>A view with {@linkplain AcquireOptions#withShared shared} options is a read lock. There are no upgrades: a thread
  * that holds a share gets an {@link IllegalMonitorStateException} from a view that allows fewer holders. Read,
  * permit and exclusive holds are counted separately, and each needs an unlock through a view of its own kind.

@@ -19,6 +19,15 @@ import org.jspecify.annotations.Nullable;
  *
  * <p>Call {@code guard} first in a transaction, then write and commit. The comparison with the highest token seen, the
  * update of that token and the write are then atomic. Clients in all languages can share one fence table.
+ *
+ * <p>The supported drivers are pgJDBC, sqlite-jdbc, and the MariaDB and MySQL connectors. With a transaction manager,
+ * pass the connection of the current transaction, and release the lock only after the commit.
+ *
+ * <p>In a Spring transaction, a rejection prevents the commit even if you catch it, although {@code Propagation.NESTED}
+ * rolls back only to its savepoint. The commit throws {@code UnexpectedRollbackException}, or with JPA the
+ * {@link FencingException}. With JTA, let the rejection propagate. A guard under {@code REQUIRES_NEW} fails as
+ * {@code UNUSABLE_FENCE} if the suspended transaction has guarded the same key with the same table name and schema,
+ * because it would wait for its own thread.
  */
 public final class Fencing {
     private static final String DEFAULT_TABLE = "ticketing_fence";

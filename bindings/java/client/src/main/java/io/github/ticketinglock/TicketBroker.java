@@ -187,6 +187,9 @@ public final class TicketBroker implements AutoCloseable {
      * {@linkplain Ticket#requestStop requests a stop}. If the block's own stage fails, times out or is cancelled, the
      * lock is released right after a stop request. So put {@code orTimeout} on the result, and not on that stage.
      *
+     * <p>{@code handle} and {@code exceptionally} receive {@code TIMEOUT} inside a {@code CompletionException}, but
+     * {@code NOT_HELD} directly, so accept both forms.
+     *
      * <p>The block takes no part in the caller's Spring transaction, so the call is allowed inside one.
      *
      * <p>If the value of the stage is itself a pending future, a stream or a publisher, the result fails with

@@ -43,6 +43,14 @@ import kotlinx.coroutines.withContext
  * response. The lease is renewed while the block runs, so a block that hangs keeps the lock, up to the option `keep` or
  * the server's maximum hold time, but at least for its first lease. A loss, or closing the client, cancels the block.
  *
+ * Cancelling the caller leaves the queue, and releases a grant that still arrives. During the block, a cancellation or
+ * a failure of a child is a stop request. An inner `use` or `close` does not release the lock; `releaseAsync` does. A
+ * release that fails is only logged, unless it reveals a loss.
+ *
+ * After a loss or a close, the call throws even if the block ignored the cancellation and finished. Cancellation comes
+ * from another thread, so it can lag after a pause, whereas [Ticket.checkHeld] reads the clock. Code that finishes
+ * after a cancellation can still detect a loss with [Ticket.lossReason] or [Ticket.lossOnly].
+ *
  * @throws TicketException `NOT_HELD` with a [reason][TicketException.lossReason] if the lock was lost or a stop request
  *   cancelled the block, although the work may have committed. Before the block starts: `UNSUPPORTED` by a server
  *   without renewal, or another acquire error.

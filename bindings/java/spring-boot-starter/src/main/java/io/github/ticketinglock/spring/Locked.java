@@ -10,14 +10,39 @@ import java.lang.annotation.Target;
  * Runs a bean's method under an auto-renewed, reentrant lock, whose ticket is {@link CurrentLock#ticket}. As with
  * {@code @Transactional}, the call must come from another bean.
  *
- * <p>The lock encloses the method's own transaction. If a transaction is already open, the lock is held until that
- * transaction completes. Hibernate entities that were read before the grant are refreshed.
- *
  * <p>A failed acquire throws {@link io.github.ticketinglock.TicketException}. So does a loss of the lock, unless a
- * transaction has committed under the lock during the call: the loss is then only logged.
+ * transaction has committed under the lock during the call: the loss is then only logged, so that a retry does not
+ * repeat the work. An interrupted wait throws {@link java.util.concurrent.CancellationException}. If the method fails
+ * or its transaction rolls back, its ticket gets a stop request before the release.
+ *
+ * <p>Startup fails for a method that is private, static, final, reactive or suspending, or whose result would run after
+ * the release, such as a {@code Stream}, an {@code SseEmitter} or a future without {@code @Async}. If the return type
+ * hides this, the call only warns and requests a stop. Use {@link io.github.ticketinglock.TicketBroker#holdAsync} for
+ * asynchronous work.
  *
  * <p>Durations have the format of Spring Boot properties, such as {@code 500ms} or {@code 2m}; the default unit is the
  * second. Text attributes can contain property placeholders. An invalid attribute fails the creation of the bean.
+ *
+ * <h2>Transactions</h2>
+ *
+ * <p>The lock is always released after the commit or rollback:
+ *
+ * <ul>
+ *   <li>If the method is also {@code @Transactional}, the transaction starts after the grant, so waiters occupy no
+ *       database connection. A loss rolls it back.
+ *   <li>If the transaction starts further inside, only fencing prevents a commit after a loss.
+ *   <li>If the caller has a transaction, the lock is held until that transaction completes, and a loss rolls it back. A
+ *       warning is logged once per method, because the waiter occupies a connection, and its snapshot can be stale.
+ * </ul>
+ *
+ * <p>If waiters with transactions occupy the whole connection pool, a {@code @Transactional} holder yields the lock
+ * after 100 ms, and queues again with a connection. A method that never queues, or whose transaction starts further
+ * inside, waits for the pool's timeout instead.
+ *
+ * <h2>Scheduled methods</h2>
+ *
+ * <p>A firing that has waited long for a scheduler thread is skipped if another instance held the lock meanwhile. The
+ * starter cannot detect a wait in the queue of an {@code @Async} method, so such a firing can run twice.
  *
  * <h2>JPA entities</h2>
  *
@@ -50,7 +75,8 @@ public @interface Locked {
     /**
      * The lock name: a SpEL template over the parameters, such as <code>"account:#{#id}"</code>. It names one lock, so
      * a call throws {@link IllegalArgumentException} if a part is a collection, a map or an array. To lock several keys,
-     * pass them to {@link io.github.ticketinglock.TicketBroker#holdAll}.
+     * pass them to {@link io.github.ticketinglock.TicketBroker#holdAll}. To lock a collection's text as one key, write
+     * <code>#{#ids.toString()}</code>. A part that is null or has no {@code toString()} also throws.
      */
     String value();
 

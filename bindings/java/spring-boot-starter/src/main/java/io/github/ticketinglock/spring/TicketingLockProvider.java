@@ -19,8 +19,15 @@ import net.javacrumbs.shedlock.support.LockException;
 
 /**
  * A ShedLock provider. A lock is auto-renewed for {@code lockAtMostFor}, and expires a few seconds after that. The lock
- * of a crashed process expires with its lease. If the lock was lost, {@link SimpleLock#unlock} throws
- * {@link LockException}.
+ * of a crashed process expires with its lease. {@code lockAtLeastFor} is a minimum hold, up to the server's
+ * {@code --max-hold}, which outlasts the process once the job has ended, and also applies after a failure.
+ *
+ * <p>A job is skipped silently only if its lock is held: an outage throws {@link LockException}. If an extension throws
+ * that exception, the lock keeps its previous limits.
+ *
+ * <p>If the lock was lost, or the job outlasted {@code lockAtMostFor}, {@link SimpleLock#unlock} throws
+ * {@link LockException}, which replaces an exception of the job. ShedLock does not report a job's failure to the
+ * provider, so background work that the job has started gets no stop request. Use {@link TicketBroker#hold} for that.
  */
 public final class TicketingLockProvider implements ExtensibleLockProvider {
     private static final Duration MIN_LEASE = Duration.ofSeconds(1);

@@ -20,7 +20,19 @@ import org.springframework.integration.util.CheckedCallable;
 import org.springframework.integration.util.CheckedRunnable;
 import org.springframework.util.Assert;
 
-/** A Spring Integration registry of {@linkplain FencedLock reentrant FIFO locks with fencing tokens}. */
+/**
+ * A Spring Integration registry of {@linkplain FencedLock reentrant FIFO locks with fencing tokens}. Names must be
+ * strings. Unlocking a lost lock throws {@code TicketException}, where Spring's registries throw
+ * {@code ConcurrentModificationException}. {@code RenewableLockRegistry} and {@code DistributedLock} are not
+ * implemented, because renewal is automatic.
+ *
+ * <p>A {@code LockRegistryLeaderInitiator} revokes leadership at its first heartbeat after a loss. A term ends after
+ * {@code ticketing.keep}, and a new election follows.
+ *
+ * <p>If the initiator is a bean, the lock stays held until {@code onRevoked} and its listeners have returned, for at
+ * most the shutdown timeout. After that, or if {@code onRevoked} throws, the lease is left to expire. An initiator that
+ * is not a bean, or has its own {@code LeaderEventPublisher}, unlocks before {@code onRevoked}, so terms can overlap.
+ */
 public final class TicketingLockRegistry implements ExpirableLockRegistry<FencedLock> {
     /** For {@link LeaderTerms}, because the registry of an initiator need not be a bean. */
     private static final Set<TicketingLockRegistry> INSTANCES = Collections.newSetFromMap(new WeakHashMap<>());

@@ -21,9 +21,10 @@ import org.springframework.boot.ssl.SslBundles;
 import org.springframework.util.Assert;
 
 /**
- * The {@code ticketing.*} properties.
+ * The {@code ticketing.*} properties. An empty TLS property is a startup error.
  *
- * @param enabled Whether to configure anything. If false, Locked methods run without a lock.
+ * @param enabled Whether to configure anything. If false, Locked methods run without a lock, and
+ *     CurrentLock.ticket() throws.
  * @param metrics Whether to record metrics, if there is a MeterRegistry.
  * @param tracing Whether to record spans, if there is a Tracer.
  * @param stopBeforeDestroy Whether running blocks get a stop request before beans are destroyed. Set it to false if a
@@ -38,7 +39,8 @@ import org.springframework.util.Assert;
  * @param tlsName Name that the certificates of the servers must match. Enables TLS.
  * @param tlsClientCert PEM file of the client certificate chain, reread on reconnect. Enables TLS.
  * @param tlsClientKey PEM file of the private key of tls-client-cert.
- * @param sslBundle Name of the SSL bundle whose trust store to use. Enables TLS.
+ * @param sslBundle Name of the SSL bundle whose trust store to use, which is read at startup. Its key store is not
+ *     used. Enables TLS.
  * @param lease Lease TTL, 1 to 250 seconds: the time until the lock of a crashed process is released.
  * @param keep Maximum time for which the lock of a Locked method or of Spring Integration is auto-renewed.
  */
