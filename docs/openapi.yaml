@@ -246,6 +246,7 @@ paths:
       description: |
         In a cluster, only the leader serves this. For the next page, pass `next` as `after`.
         The pages are not a snapshot: a lock that is granted during a listing can be missing from it.
+        A listing scans all locks, so a busy server delays the next one.
       parameters:
         - name: prefix
           in: query
@@ -423,6 +424,9 @@ paths:
       description: |
         Every node serves this, with the holds that ended while it was the leader. With `since_ms` or `until_ms`, the
         response has the holds that overlap that period, including current ones.
+
+        Each hold is dated by its leader's clock. When the history is full, the tenant that uses most of it loses its
+        oldest holds first.
       parameters:
         - name: key
           in: query
@@ -542,7 +546,7 @@ paths:
       operationId: listForcedReleases
       tags: [locks]
       summary: List recent forced releases
-      description: Each server reports only the releases that it performed.
+      description: Each server reports only the releases that it performed, up to 20 for each tenant.
       responses:
         "200":
           description: The most recent ones since the server started.
@@ -1404,7 +1408,11 @@ components:
         properties:
           from_ms: { type: [integer, "null"], minimum: 0, description: "Unix time, or `null` if the gap has no start" }
           to_ms: { type: [integer, "null"], minimum: 0, description: "Unix time, or `null` if the gap is ongoing" }
-          reason: { enum: [evicted, not_leader] }
+          reason:
+            description: |
+              `evicted`: holds were lost to retention, a restart or a disk failure. `not_leader`: no responding member
+              has a record of that time. A crash can lose the last two seconds
+            enum: [evicted, not_leader]
           has_notable: { type: boolean, description: Only holds that were released within a second may be missing }
 
     ContendedKeys:

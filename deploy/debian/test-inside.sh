@@ -50,7 +50,7 @@ echo "10.0.1.1 $(cat /etc/ssh/ssh_host_ed25519_key.pub)" >~root/.ssh/known_hosts
 browse() { nsenter --net=/run/netns/laptop curl --silent --fail --max-time 30 "http://$1"; }
 if browse 10.0.1.1:9225; then fail "the status page is reachable from other machines"; fi
 # -N: no interactive shell.
-serve docs/operations/status-page.md "ssh -L" "s|^|nsenter --net=/run/netns/laptop |; s/HOST/-N 10.0.1.1/"
+serve docs/operations/routine.md "ssh -L" "s|^|nsenter --net=/run/netns/laptop |; s/HOST/-N 10.0.1.1/"
 await browse 127.0.0.1:9225
 browse 127.0.0.1:9225/locks | grep payroll
 stop
@@ -139,15 +139,15 @@ follow docs/operations/tls.md "CN=Ticketing CA"
 follow docs/operations/tls.md "CN=locks.example.com"
 echo 10.0.0.1 locks.example.com >>/etc/hosts
 client=(ticketing --server locks.example.com:5225 --tls-ca ca.pem --secret-file /etc/ticketing/client-secret)
-serve docs/operations/deployment.md useradd "/^cargo install/d"
+serve docs/install.md useradd "/^cargo install/d"
 token=$("${client[@]}" acquire by-hand --lease 250 --token-only)
 stop
 
 step "documented systemd unit: recovers the held lock"
-block docs/operations/deployment.md toml listen >/etc/ticketing/server.toml
+block docs/install.md toml listen >/etc/ticketing/server.toml
 sed 's|/usr/bin|/usr/local/bin|' /tmp/packaged.service >/etc/systemd/system/ticketing-server.service
 systemctl daemon-reload
-follow docs/operations/deployment.md "enable --now"
+follow docs/install.md "# as root"
 await is_ready 127.0.0.1:9225
 "${client[@]}" release by-hand --token "$token"
 

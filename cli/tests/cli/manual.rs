@@ -96,7 +96,7 @@ fn quick_start_runs_three_local_nodes() {
     let commands = block("README.md", "ticketing-server dev");
     let (install, start) = commands.split_once('\n').unwrap();
     let sandbox = Sandbox::new(&["pip"]);
-    // The suite `manual-from-source` builds this package.
+    // The suite `source-build` builds this package.
     sandbox.shell(install).run().expect(0);
     assert_eq!(sandbox.ran(), "pip install ./packages/python\n");
 
@@ -147,8 +147,7 @@ fn tutorial_runs_across_a_server_crash() {
 #[test]
 fn every_command_in_the_cli_page_runs() {
     let server = Server::start(&[]);
-    let sandbox =
-        Sandbox::new(&["nightly.sh", "psql", "gzip", "step1", "step2", "backup", "make", "scheduler"]);
+    let sandbox = Sandbox::new(&["nightly.sh", "psql", "step1", "step2", "scheduler"]);
     for block in blocks("docs/reference/cli.md", "sh") {
         sandbox.run(&server, &block);
     }
@@ -156,7 +155,7 @@ fn every_command_in_the_cli_page_runs() {
     let programs = ran.lines().map(|line| line.split(' ').next().unwrap());
     assert_eq!(
         programs.collect::<Vec<_>>(),
-        ["nightly.sh", "psql", "nightly.sh", "psql", "backup", "make", "scheduler", "gzip", "step1", "step2"]
+        ["nightly.sh", "psql", "nightly.sh", "psql", "scheduler", "step1", "step2"]
     );
     let given = ran.split_whitespace().filter_map(|word| word.split_once("token="));
     let tokens = given.map(|(name, token)| (name, token.parse::<u64>().unwrap() > 0));
@@ -269,7 +268,7 @@ fn documented_server_config_serves_tls_clients() {
     let dir = sandbox.0.path().display();
     create_certificates(&sandbox, "serverAuth");
     sandbox.shell("openssl rand -hex 32 > client-secret").run().expect(0);
-    let settings = blocks("docs/operations/deployment.md", "toml").swap_remove(0);
+    let settings = blocks("docs/install.md", "toml").swap_remove(0);
     // The test chooses the addresses.
     let settings = settings.lines().filter(|line| !line.starts_with("listen") && !line.starts_with("admin"));
     let settings = settings.collect::<Vec<_>>().join("\n");

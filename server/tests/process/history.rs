@@ -84,7 +84,7 @@ fn the_event_log_has_the_documented_mode() {
     let (_directory, path, server) = with_event_log();
     let _server = server.start();
     let mode = fs::metadata(path).unwrap().permissions().mode() & 0o777;
-    let manual = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/operations/history.md");
+    let manual = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/operations/routine.md");
     assert!(fs::read_to_string(manual).unwrap().contains(&format!("mode 0{mode:o}")), "{mode:o}");
 }
 

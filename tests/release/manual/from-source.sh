@@ -31,7 +31,7 @@ start() {
 
 step "wheels, for machines without Rust"
 cd "$pages"
-PATH=$work/wheels/bin:$PATH start docs/sdks/building.md "pip wheel"
+PATH=$work/wheels/bin:$PATH start CONTRIBUTING.md "pip wheel"
 acquires_lock "$work/wheels/bin/python" -c "$(block docs/sdks/python.md python "acquired, token")"
 stop
 rm "$work/log"
@@ -41,7 +41,7 @@ PATH=$work/tests/bin:$PATH follow docs/sdks/testing.md "pip wheel"
 step "the server and the CLI"
 start docs/install.md "--path server"
 acquires_lock follow docs/install.md "acquired, token"
-follow docs/operations/deployment.md "--root" "1!d; s|/usr/local|$work/system|"
+follow docs/install.md "--root" "1!d; s|/usr/local|$work/system|"
 "$work/system/bin/ticketing-server" --version
 
 step sizing
@@ -61,11 +61,11 @@ follow docs/sdks/swift.md "xtask bindings"
 ls bindings/uniffi/generated/swift/Ticketing.swift
 
 step C
-follow docs/sdks/building.md "make -C" "s|/usr/local|$HOME/.local|; /^ldconfig/d"
-follow docs/sdks/building.md PKG_CONFIG_PATH
+follow CONTRIBUTING.md "make -C" "s|/usr/local|$HOME/.local|; /^ldconfig/d"
+follow CONTRIBUTING.md PKG_CONFIG_PATH
 cd "$work"
 block docs/sdks/c.md c "acquired, token" >program.c
-follow docs/sdks/building.md "cc -static"
+follow CONTRIBUTING.md "cc -static"
 acquires_lock ./program
 printf '%s\n' "cmake_minimum_required(VERSION 4.4)" "project(program C)" "set(CMAKE_C_STANDARD 23)" \
     "add_executable(program program.c)" >CMakeLists.txt
@@ -76,7 +76,7 @@ acquires_lock build/program
 
 step Node.js
 echo '{}' >package.json
-follow docs/sdks/building.md "npm run pack" "s|PATH/|'$pages'/|"
+follow CONTRIBUTING.md "npm run pack" "s|PATH/|'$pages'/|"
 block docs/sdks/node.md js "acquired, token" >first.mjs
 acquires_lock node first.mjs
 follow docs/sdks/testing.md "npm run pack" "s|PATH/|'$pages'/|g"
@@ -85,7 +85,7 @@ node_modules/.bin/ticketing-server --version
 step "a bundle"
 npm install "esbuild@$(node -p "require('$pages/bindings/node/package.json').devDependencies.esbuild")"
 sed "1s/.*/const { fromEnv } = require('ticketing'); (async () => {/; \$a })();" first.mjs >app.js
-PATH=$work/node_modules/.bin:$PATH follow docs/sdks/building.md "esbuild app.js"
+PATH=$work/node_modules/.bin:$PATH follow CONTRIBUTING.md "esbuild app.js"
 rm -r node_modules
 acquires_lock node dist/app.js
 

@@ -19,7 +19,7 @@ trap 'jobs -p | xargs -r kill; wait; rm -rf "$work"' EXIT
 cd "$work"
 unset "${!TICKETING_@}"
 for host in 1 2 3; do ip address add "10.0.0.$host/32" dev lo; done
-HOME=$work TICKETING_ADMIN=0.0.0.0:9225 TICKETING_ADMIN_ALLOW_REMOTE=true serve docs/operations/deployment.md "loopback only"
+HOME=$work TICKETING_ADMIN=0.0.0.0:9225 TICKETING_ADMIN_ALLOW_REMOTE=true serve docs/install.md "--path server" "/^cargo/d"
 export TICKETING_SERVERS=127.0.0.1:5225
 await ticketing ping
 

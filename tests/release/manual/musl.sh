@@ -114,7 +114,7 @@ mkdir go
     step "Go, cross-compiled with a clone"
     mkdir "$work/clone"
     tar -C "$pages" -c --exclude libticketing-static.a bindings/{c,go} | tar -C "$work/clone" -x
-    MAKEFLAGS=LIBS=$build/$target/unoptimized follow docs/sdks/building.md "=CLONE/bindings/go" "s|CLONE|$work/clone|"
+    MAKEFLAGS=LIBS=$build/$target/unoptimized follow CONTRIBUTING.md "=CLONE/bindings/go" "s|CLONE|$work/clone|"
     cross_compile source
 )
 
