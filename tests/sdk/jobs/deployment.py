@@ -1,9 +1,8 @@
-"""A cluster, Redis, a producer and workers, which run the programs of docs/sdks/recipes.md."""
+"""A cluster, Redis, a producer and workers, which run the programs of examples/jobs."""
 
 import contextlib
 import json
 import os
-import re
 import shutil
 import signal
 import subprocess
@@ -17,10 +16,15 @@ from typing import Any
 import ticketing
 from support import KILL_WITH_PARENT, ROOT, TIMEOUT, Cluster
 
-PAGE = "docs/sdks/recipes.md"
+EXAMPLES = ROOT / "examples/jobs"
 DRIVERS = {"celery": [sys.executable, "driver.py"], "bullmq": ["node", "driver.mjs"]}
 #: Outlasts a mark whose producer received no response (250 s), and the next retry.
 RECOVERY_SECS = 330
+
+
+def example(name: str, language: str | None = None) -> str:
+    """Returns a file of examples/jobs. A `language` adds its extension to `name`."""
+    return (EXAMPLES / (name + {None: "", "python": ".py", "js": ".mjs"}[language])).read_text()
 
 
 def environment(servers: str) -> dict[str, str]:
@@ -99,8 +103,8 @@ class Deployment:
         shutil.copytree(Path(__file__).parent / f"{self.queue}-app", self.directory, dirs_exist_ok=True)
         (self.directory / "node_modules").symlink_to(ROOT / "tests/sdk/frameworks/node/node_modules")
         (self.directory / "events").touch()
-        for name, source in re.findall(r"(?ms)^```\w+\n(?:#|//) (\w+\.\w+)\n(.*?)^```", (ROOT / PAGE).read_text()):
-            (self.directory / name).write_text(source.replace("6379", str(redis_port)))
+        for file in *EXAMPLES.glob("*.py"), *EXAMPLES.glob("*.mjs"):
+            (self.directory / file.name).write_text(file.read_text().replace("6379", str(redis_port)))
 
     def _start(self, *args: str) -> subprocess.Popen[bytes]:
         command = [*KILL_WITH_PARENT, *DRIVERS[self.queue], *args]

@@ -1,4 +1,4 @@
-"""The manual's `enqueue`, with a credential that has only the right `acquire` on one prefix."""
+"""The recipe's `enqueue`, with a credential that has only the right `acquire` on one prefix."""
 
 import secrets
 import subprocess
@@ -6,8 +6,8 @@ import sys
 from pathlib import Path
 
 import pytest
-from deployment import PAGE, environment
-from support import BIN, ROOT, TIMEOUT, Process, block
+from deployment import environment, example
+from support import BIN, ROOT, TIMEOUT, Process
 
 TENANTS = """
 tenant.shop = { prefixes = ["shop/"] }
@@ -62,6 +62,6 @@ def test_each_change_is_sent_or_reports_an_error(language: str, tmp_path: Path, 
     request.addfinalizer(server.stop)
     env = environment(server.find(r"listening .*client=(\S+)")[0]) | {"TICKETING_CLIENT_SECRET": secret}
     interpreter, calls = PROGRAMS[language]
-    command = [*interpreter, block(PAGE, language, "enqueue(broker, job") + calls]
+    command = [*interpreter, example("queued", language) + calls]
     output = subprocess.check_output(command, cwd=ROOT / "tests/sdk/frameworks/node", env=env, text=True, timeout=TIMEOUT)
     assert output.split() == ["token", "auth", "invalid_input", "unsent", "no-token", "ran", "no-token"]

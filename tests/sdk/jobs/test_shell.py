@@ -1,4 +1,4 @@
-"""The manual's once-a-day script and its crontab."""
+"""The recipe's once-a-day script and its crontab."""
 
 import contextlib
 import os
@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 import trustme
-from deployment import PAGE, environment
-from support import BIN, TIMEOUT, Process, Server, block, eventually
+from deployment import environment, example
+from support import BIN, TIMEOUT, Process, Server, eventually
 
 Start = Callable[..., Process]
 
@@ -39,7 +39,7 @@ def server() -> Iterator[Server]:
 
 @pytest.fixture
 def start(server: Server, tmp_path: Path) -> Iterator[Start]:
-    script = block(PAGE, "sh", "once-a-day")
+    script = example("once-a-day")
     env = environment(server.address) | {"PATH": f"{tmp_path}:{BIN}:{os.environ['PATH']}"}
 
     def start(date: str, command: str, **variables: str) -> Process:
@@ -113,11 +113,11 @@ def test_tls_variables_apply(start: Start, tmp_path: Path, request: pytest.Fixtu
 
 def test_crontab_runs_the_job(server: Server, tmp_path: Path, request: pytest.FixtureRequest) -> None:
     (shop := tmp_path / "shop").mkdir()
-    (shop / "once-a-day").write_text(block(PAGE, "sh", "once-a-day"))
+    (shop / "once-a-day").write_text(example("once-a-day"))
     (shop / "send-invoices").write_text(f'#!/bin/sh\necho "$1" >>{tmp_path}/finished\n')
     for program in shop.iterdir():
         program.chmod(0o755)
-    crontab = re.sub(r"lock1:\S+", server.address, block(PAGE, "text", "once-a-day")).replace("0 2-6 * * *", "* * * * *")
+    crontab = re.sub(r"lock1:\S+", server.address, example("crontab")).replace("0 2-6 * * *", "* * * * *")
     (tmp_path / "crontab").write_text(f'MAILTO=""\n{crontab.rstrip()} >{tmp_path}/output 2>&1; echo $? >>{tmp_path}/codes\n')
     (codes := tmp_path / "codes").touch()
 

@@ -5,7 +5,7 @@ import sys
 from collections.abc import Iterator
 
 import pytest
-from deployment import PAGE, environment
+from deployment import environment, example
 from support import ROOT, TIMEOUT, Server, block
 
 #: `work` gets the fault in the program's last argument. It returns normally after a stop request or a loss.
@@ -92,6 +92,11 @@ CALLS = {
 
 #: The recipes that are whole programs, by their keys, with their output if nothing interrupts them.
 PROGRAMS = {"hourly-digest": "finished", "cart:7": "finished 200: updated", "backfill": "finished " * 10}
+SOURCES = {
+    "hourly-digest": block("docs/sdks/recipes.md", "python", '"hourly-digest"'),
+    "cart:7": example("time_budget.py"),
+    "backfill": example("resumable_batch.py"),
+}
 
 
 @pytest.fixture
@@ -108,7 +113,7 @@ def run(env: dict[str, str], language: str, source: str, fault: str) -> subproce
 
 
 def attempt_twice(env: dict[str, str], language: str, call: str, fault: str) -> list[str]:
-    recipe = block(PAGE, language, call.partition("(")[0] + "(broker, job,")
+    recipe = example("daily" if call.startswith("once") else "queued", language)
     done = run(env, language, recipe + LANGUAGES[language][2].replace("CALL", call), fault)
     assert done.returncode == 0, done.stderr
     return done.stdout.split()
@@ -116,7 +121,7 @@ def attempt_twice(env: dict[str, str], language: str, call: str, fault: str) -> 
 
 def program(key: str) -> str:
     """Returns a recipe that calls the test's `work` instead of its own."""
-    source = block(PAGE, "python", f'"{key}"').replace("def work(", "def placeholder(")
+    source = SOURCES[key].replace("def work(", "def placeholder(")
     # On a loaded machine, connecting could exceed the time budget.
     return source.replace("deadline=0.2", "deadline=60")
 

@@ -1,4 +1,4 @@
-// Runs the manual's jobs.mjs as a worker, or as a producer that reads the commands of README.md.
+// Runs examples/jobs/jobs.mjs as a worker, or as a producer that reads the commands of README.md.
 
 import { createInterface } from 'node:readline';
 import { mock } from 'node:test';

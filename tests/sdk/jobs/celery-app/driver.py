@@ -1,4 +1,4 @@
-"""Runs the manual's tasks.py as a worker, or as a producer that reads the commands of README.md."""
+"""Runs examples/jobs/tasks.py as a worker, or as a producer that reads the commands of README.md."""
 
 import contextlib
 import sys
