@@ -133,7 +133,7 @@ function load() {
   }
   throw new Error(
     `ticketing has no prebuilt native addon for ${suffix} (available: ${PREBUILT.join(', ')}). ` +
-      'To build from source, see "Node.js" in docs/sdks/building.md in the repository',
+      'To build from source, see "Node.js" in CONTRIBUTING.md in the repository',
   );
 }
 

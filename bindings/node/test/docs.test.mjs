@@ -7,9 +7,8 @@ import { writeFile } from 'node:fs/promises';
 import { createRequire } from 'node:module';
 import path from 'node:path';
 import { test } from 'node:test';
-import { pathToFileURL } from 'node:url';
 
-import { Process, connect, project, repository, start, startServer, tsc } from './support.mjs';
+import { Process, project, repository, startServer, tsc } from './support.mjs';
 
 const require = createRequire(import.meta.url);
 
@@ -31,12 +30,10 @@ for (const page of PAGES) {
       const file = path.join(directory, `example-${index}.mjs`);
       await writeFile(file, source.replaceAll(/[\w.-]+:5225/g, addr));
       // The server has no secret, and `fromEnv` would use this one.
-      const secret = source.includes('TICKETING_CLIENT_SECRET') ? 'a secret of 16+ bytes' : undefined;
-      const env = { ...process.env, TICKETING_CLIENT_SECRET: secret, TICKETING_SERVERS: `${addr}, ${addr}` };
+      const env = { ...process.env, TICKETING_CLIENT_SECRET: undefined, TICKETING_SERVERS: `${addr}, ${addr}` };
       const { code, text } = await new Process(t, process.execPath, [file], { env }).ended;
       assert.equal(code, 0, `${source}\n${text}`);
       if (source.includes('acquired, token')) assert.match(text, /acquired, token \d+n/);
-      for (const [, comment] of source.matchAll(/^console\.log\(await \w+\.catch.*\/\/ (\w+)$/gm)) assert.ok(text.includes(comment), text);
     }
   });
 }
@@ -67,29 +64,6 @@ test('the example of adopt passes a strict type check', async (t) => {
   await writeFile(path.join(directory, 'adopt.mts'), examples('bindings/node/reference.md', 'js').find((source) => source.includes('.adopt(')));
   const options = ['--strict', '--noEmit', '--module', 'nodenext', '--target', 'esnext', '--types', 'node'];
   execFileSync(process.execPath, [tsc(), ...options, 'adopt.mts'], { cwd: directory, stdio: 'inherit' });
-});
-
-test('the adapter of the migration page locks, unlocks and reports a loss', async (t) => {
-  const file = path.join(await project(t), 'lock.mjs');
-  await writeFile(file, examples('docs/sdks/migration.md', 'js').find((source) => source.includes('function lock(')));
-  const { lock } = await import(pathToFileURL(file));
-  const broker = await start(t);
-  const unlock = await lock(broker, 'Acme Inc');
-  assert.equal(await lock(broker, 'Acme Inc', 0), null);
-  const next = lock(broker, 'Acme Inc');
-  await unlock();
-  const unlockNext = await next;
-  await unlock();
-  await broker.release(unlockNext.ticket.key, unlockNext.ticket.token);
-  await assert.rejects(unlockNext(), { code: 'not_held' });
-  await broker.close();
-  await assert.rejects(lock(broker, 'Acme Inc', 0), { code: 'closed' });
-
-  // An unconfirmed release must not fail finished work.
-  const server = await startServer(t);
-  const unlockInOutage = await lock(connect(t, server.addr), 'Acme Inc');
-  await server.stop();
-  await unlockInOutage();
 });
 
 test('docs/concepts/fencing.md contains the error names', () => {

@@ -10,7 +10,7 @@ import { test } from 'node:test';
 
 import { build } from 'esbuild';
 
-import { Process, built, packageRoot, repository, startServer, temporary, testManual } from './support.mjs';
+import { Process, built, packageRoot, repository, startServer, temporary, testExample } from './support.mjs';
 
 const require = createRequire(import.meta.url);
 const { PREBUILT, platform } = require('../lib/platforms.js');
@@ -98,7 +98,7 @@ test('the client and server packages run a test without a compiler', { skip }, a
   run(process.execPath, [path.join(repository, 'packages', 'node', 'pack.mjs'), directory], { env: { ...process.env, TICKETING_PROGRAMS: built } });
 
   await installPacked({ directory, run }, 4);
-  await testManual(directory, { PATH: '' });
+  await testExample(directory, { PATH: '' });
 
   // The installed binaries propagate signals and exit codes.
   const bin = path.join(directory, 'node_modules', '.bin');

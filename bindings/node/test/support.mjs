@@ -2,8 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { execFileSync, spawn } from 'node:child_process';
-import { readFileSync } from 'node:fs';
-import { mkdir, mkdtemp, rm, symlink, writeFile } from 'node:fs/promises';
+import { cp, mkdir, mkdtemp, rm, symlink } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { createInterface } from 'node:readline';
@@ -143,12 +142,9 @@ export async function program(t, source, options) {
   return { addr, ended: run(t, head + source, options) };
 }
 
-/** Writes the example modules of docs/sdks/testing.md to `directory`, and runs them with `node --test`. */
-export async function testManual(directory, env) {
-  const page = readFileSync(path.join(repository, 'docs/sdks/testing.md'), 'utf8');
-  const modules = [...page.matchAll(/^```js\n\/\/ (\S+)\n([^]*?)^```/gm)];
-  assert.deepEqual(modules.map(([, name]) => name), ['invoices.mjs', 'invoices.test.mjs', 'locks.mjs', 'locks.test.mjs']);
-  for (const [, name, text] of modules) await writeFile(path.join(directory, name), text);
+/** Copies the modules of examples/testing/node to `directory`, and runs them with `node --test`. */
+export async function testExample(directory, env) {
+  await cp(path.join(repository, 'examples/testing/node'), directory, { recursive: true });
   // With NODE_TEST_CONTEXT set, the child would report to the parent test runner instead of printing TAP.
   const { NODE_TEST_CONTEXT, ...outside } = { ...process.env, ...env };
   const output = execFileSync(process.execPath, ['--test', '--test-reporter=tap'], { cwd: directory, encoding: 'utf8', env: outside });

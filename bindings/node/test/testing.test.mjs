@@ -9,7 +9,7 @@ import { test } from 'node:test';
 
 import { TicketBroker, TicketBusy } from '../index.mjs';
 import { startInProcess, startServer } from '../testing.mjs';
-import { binary, failure, packageRoot, project, run, temporary, testManual, until } from './support.mjs';
+import { binary, failure, packageRoot, project, run, temporary, testExample, until } from './support.mjs';
 
 process.env.TICKETING_SERVER_BIN = binary('ticketing-server');
 
@@ -29,9 +29,9 @@ async function isListening(address) {
   }
 }
 
-test('the examples in docs/sdks/testing.md run, and ignore the settings of a real server', async (t) => {
+test('the tests in examples/testing/node run, and ignore the settings of a real server', async (t) => {
   // A client that read either variable would throw.
-  await testManual(await project(t), { TICKETING_SERVERS: '', TICKETING_EXPECT_DOMAIN: 'invalid' });
+  await testExample(await project(t), { TICKETING_SERVERS: '', TICKETING_EXPECT_DOMAIN: 'invalid' });
 });
 
 test('a server accepts flags, ignores environment variables, and stops on request', async () => {

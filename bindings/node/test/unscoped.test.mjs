@@ -30,6 +30,13 @@ test('release and await using end the hold once, and report a loss', async (t) =
   }
 });
 
+test('await using does not fail finished work if its release is unconfirmed', async (t) => {
+  const server = await startServer(t);
+  const ticket = await connect(t, server.addr).hold('k');
+  await server.stop();
+  await ticket[Symbol.asyncDispose]();
+});
+
 test('using releases in the background, and warns of a loss that only the release reveals', async (t) => {
   const broker = await start(t);
   const emitted = warnings(t);

@@ -58,10 +58,9 @@ def block(page: str, language: str, marker: str) -> str:
     return found
 
 
-def manual_modules() -> dict[str, str]:
-    """Returns the Python modules in docs/sdks/testing.md, by name."""
-    page = (ROOT / "docs/sdks/testing.md").read_text()
-    return dict(re.findall(r"^```python\n# (\w+)\.py\n(.*?)^```", page, re.MULTILINE | re.DOTALL))
+def example_modules() -> dict[str, str]:
+    """Returns the modules of examples/testing/python, by name."""
+    return {file.stem: file.read_text() for file in (ROOT / "examples/testing/python").glob("*.py")}
 
 
 def is_free(broker: ticketing.TicketBroker, key: str) -> bool:

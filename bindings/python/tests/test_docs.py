@@ -8,13 +8,12 @@ from typing import Any
 
 import pytest
 import ticketing
-from support import BIN, Server, block, blocks, python, stdout_of
+from support import BIN, ROOT, Server, block, blocks, python, stdout_of
 from ticketing import fencing
 
 PAGES = [
     "docs/sdks/python.md",
     "docs/concepts/fencing.md",
-    "docs/sdks/fencing.md",
     "docs/sdks/recipes.md",
     "docs/operations/sizing.md",
     "docs/tutorial.md",
@@ -26,9 +25,11 @@ SNIPPETS = [
     pytest.param(snippet, id=f"{page}-{number}")
     for page in PAGES
     for number, snippet in enumerate(blocks(page, "python"))
-    # test_testing.py runs the guide's test, and tests/sdk/jobs runs the Celery worker.
-    if not snippet.startswith(("def test_", "# tasks.py"))
+    # test_testing.py runs the guide's test.
+    if not snippet.startswith("def test_")
 ]
+#: tests/sdk/jobs runs these with a `work` function of its own.
+PROGRAMS = [pytest.param((ROOT / "examples/jobs" / name).read_text(), id=name) for name in ("resumable_batch.py", "time_budget.py")]
 
 
 def test_every_page_has_python() -> None:
@@ -36,7 +37,7 @@ def test_every_page_has_python() -> None:
     assert all(page in ids for page in PAGES)
 
 
-@pytest.mark.parametrize("snippet", SNIPPETS)
+@pytest.mark.parametrize("snippet", [*SNIPPETS, *PROGRAMS])
 def test_snippet_runs(server: Server, snippet: str) -> None:
     stdout_of(python(re.sub(r"[\w.-]+:[56]225", server.address, snippet), TICKETING_SERVERS=server.address))
 

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import doctest
 import warnings
 from collections.abc import Callable
 from typing import Any
@@ -14,7 +15,6 @@ from fences import OTHER, Database, FakeTicket
 from sqlalchemy import create_engine
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from sqlalchemy.orm import Session
-from support import block
 from ticketing import fencing
 from ticketing.fencing import sqlalchemy as orm
 
@@ -41,8 +41,9 @@ def test_blocking_library(database: Database) -> None:
 
 
 def test_asyncpg(database: Database, broker: ticketing.TicketBroker) -> None:
-    recipe: dict[str, Any] = {}
-    exec(block("docs/sdks/fencing.md", "python", "guard_postgres_async"), recipe)
+    recipe = dict(vars(fencing))
+    (example,) = doctest.DocTestParser().get_examples(fencing.guard_postgres_async.__doc__ or "")
+    exec(example.source, recipe)
 
     async def guard(db: Any, ticket: FakeTicket) -> None:
         await fencing.guard_postgres_async(lambda sql, values: db.fetch(sql, *values), ticket)

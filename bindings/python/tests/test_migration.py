@@ -1,86 +1,142 @@
-"""Checks what the migration page claims of its snippets. test_unscoped.py covers `DistributedLock`."""
+"""The methods of docs/sdks/migration.md, each with the code that a user would write for it."""
 
 import concurrent.futures
-import types
-from typing import Any
+import contextlib
+import logging
+from collections.abc import Generator
 from unittest import mock
 
 import pytest
 import ticketing
-from support import TIMEOUT, Proxy, Server, block, eventually, is_free, python, stdout_of
-from ticketing import TicketBroker, TicketNotConnected, TicketNotHeld, TicketTimeout
-
-PAGE = "docs/sdks/migration.md"
+from support import TIMEOUT, Proxy, Server, eventually, is_free, python, stdout_of
+from ticketing import Grant, Ticket, TicketBroker, TicketNotConnected, TicketNotHeld, TicketTimeout
 
 
-def snippet(function: str) -> Any:
-    """Returns the code block that defines `function`, as a module."""
-    module = types.ModuleType(function)
-    exec(block(PAGE, "python", f"def {function}("), vars(module))
-    return module
+def try_lock(broker: TicketBroker, key: str, owner: str, ttl: int) -> Grant | None:
+    try:
+        with broker.campaign(key, owner, wait=0, lease=ttl) as ticket:
+            return ticket.detach()
+    except TicketTimeout:
+        return None
+
+
+def owner_of(broker: TicketBroker, key: str) -> str | None:
+    leader = broker.leader_sync(key)
+    return leader.value if leader else None
+
+
+def unlock(broker: TicketBroker, key: str, owner: str) -> bool:
+    leader = broker.leader_sync(key)
+    if leader is None or leader.value != owner:
+        return False
+    try:
+        broker.release_sync(key, leader.token)
+    except TicketNotHeld:
+        return False
+    return True
+
+
+@contextlib.contextmanager
+def hold_if_available(broker: TicketBroker, key: str, wait: float = 5, probe: float = 1) -> Generator[Ticket | None]:
+    """Yields the ticket, or None if the block runs unlocked."""
+    with contextlib.ExitStack() as stack:
+        try:
+            broker.wait_ready_sync(probe)
+            ticket = stack.enter_context(broker.hold(key, wait=wait))
+        except (TicketNotConnected, ticketing.TicketIndeterminate, ticketing.TicketBusy) as error:
+            logging.warning("running without the lock %s: %s", key, type(error).__name__)
+            ticket = None
+        yield ticket
+
+
+@contextlib.contextmanager
+def hold_mixed(broker: TicketBroker, exclusive: list[str], shared: list[str], wait: float = 5) -> Generator[list[Ticket]]:
+    with contextlib.ExitStack() as stack:
+        keys = sorted({*exclusive, *shared})
+        yield [stack.enter_context(broker.hold(key, shared=key not in exclusive, wait=wait)) for key in keys]
+
+
+LOCKS_IN_A_TRANSACTION = '''
+import contextlib, contextvars
+from django.db import transaction
+
+current = contextvars.ContextVar("locks of atomic_with_locks")
+
+@contextlib.contextmanager
+def atomic_with_locks():
+    """Replaces the outermost atomic()."""
+    with contextlib.ExitStack() as stack, transaction.atomic(durable=True):
+        stack.callback(current.reset, current.set((stack, {})))
+        yield
+
+def lock_until_commit(broker, key, wait=5):
+    stack, tickets = current.get()  # raises LookupError outside atomic_with_locks()
+    if key not in tickets:
+        tickets[key] = stack.enter_context(broker.hold(key, wait=wait).acquire_sync())
+    return tickets[key]
+'''
 
 
 def test_status_reports_holders_waiters_and_a_minimum_hold(broker: TicketBroker) -> None:
-    page = snippet("is_locked")
-    assert not page.is_locked(broker, "k")
+    assert not broker.status_sync("k").holders
     with concurrent.futures.ThreadPoolExecutor() as pool:
         with broker.hold("k"):
-            assert page.is_locked(broker, "k") and not page.has_waiters(broker, "k")
+            assert broker.status_sync("k").holders and not broker.status_sync("k").waiters
             waiter = pool.submit(broker.hold("k", hold_at_least=3600).acquire_sync)
-            eventually(lambda: page.has_waiters(broker, "k"))
+            eventually(lambda: broker.status_sync("k").waiters > 0)
         waiter.result(TIMEOUT).release_sync()
-    assert page.is_locked(broker, "k")
+    assert broker.status_sync("k").holders
 
 
 def test_named_lock_outlives_its_client(server: Server, broker: TicketBroker, caplog: pytest.LogCaptureFixture) -> None:
-    page = snippet("owner_of")
     with ticketing.connect(server.address) as first:
-        grant = page.try_lock(first, "k", "order 7", 60)
-    assert [page.try_lock(broker, "k", owner, 60) for owner in ("order 7", "order 8")] == [None, None]
-    page.extend(broker, ticketing.Grant.from_json(grant.to_json()), 250)
-    page.extend(broker, grant, 1)
+        grant = try_lock(first, "k", "order 7", 60)
+    assert [try_lock(broker, "k", owner, 60) for owner in ("order 7", "order 8")] == [None, None]
+    assert grant
+    restored = Grant.from_json(grant.to_json())
+    broker.renew_sync(restored.key, restored.token, 250)
+    broker.renew_sync(grant.key, grant.token, 1)
     assert server.lock("k")["lease_left_seconds"] > 120
-    assert not page.unlock(broker, "k", "order 8") and page.owner_of(broker, "k") == "order 7"
-    assert page.unlock(broker, "k", "order 7") and not page.unlock(broker, "k", "order 7")
+    assert not unlock(broker, "k", "order 8") and owner_of(broker, "k") == "order 7"
+    assert unlock(broker, "k", "order 7") and not unlock(broker, "k", "order 7")
     with broker.hold("k", wait=0):
-        assert page.owner_of(broker, "k") is None
+        assert owner_of(broker, "k") is None
     assert not caplog.records
 
 
 def test_expired_owner_cannot_affect_its_successor(broker: TicketBroker) -> None:
-    page = snippet("owner_of")
-    grant = page.try_lock(broker, "k", "old", 2)
-    eventually(lambda: page.try_lock(broker, "k", "new", 60) is not None)
+    grant = try_lock(broker, "k", "old", 2)
+    assert grant
+    eventually(lambda: try_lock(broker, "k", "new", 60) is not None)
     with pytest.raises(TicketNotHeld):
-        page.extend(broker, grant, 60)
+        broker.renew_sync(grant.key, grant.token, 60)
     with mock.patch.object(TicketBroker, "leader_sync", return_value=ticketing.Leader("old", grant.token)):
-        assert not page.unlock(broker, "k", "old")
-    assert page.owner_of(broker, "k") == "new"
+        assert not unlock(broker, "k", "old")
+    assert owner_of(broker, "k") == "new"
 
 
 def test_probe_locks_on_a_new_client_and_hides_no_other_error(server: Server) -> None:
-    hold = snippet("hold_if_available").hold_if_available
     with ticketing.connect(server.address) as broker:
-        with pytest.raises(TicketNotHeld), hold(broker, "k", probe=TIMEOUT) as ticket:
-            with pytest.raises(TicketTimeout), hold(broker, "k", wait=0):
+        with pytest.raises(TicketNotHeld), hold_if_available(broker, "k", probe=TIMEOUT) as ticket:
+            with pytest.raises(TicketTimeout), hold_if_available(broker, "k", wait=0):
                 pass
+            assert ticket
             server.force_release("k", ticket.token)
-        with pytest.raises(TicketNotConnected, match="from the block"), hold(broker, "k"):
+        with pytest.raises(TicketNotConnected, match="from the block"), hold_if_available(broker, "k"):
             raise TicketNotConnected("from the block")
         assert is_free(broker, "k")
 
 
 def test_probe_runs_unlocked_without_spending_the_wait(proxy: Proxy, caplog: pytest.LogCaptureFixture) -> None:
-    hold = snippet("hold_if_available").hold_if_available
     proxy.drops_responses = True
     with ticketing.connect(proxy.address) as broker:
-        with mock.patch.object(TicketBroker, "hold", side_effect=AssertionError), hold(broker, "k", probe=0.1) as ticket:
+        with mock.patch.object(TicketBroker, "hold", side_effect=AssertionError), hold_if_available(broker, "k", probe=0.1) as ticket:
             assert ticket is None and "running without the lock k: TicketNotConnected" in caplog.messages
         # An outage that starts after the probe.
-        with mock.patch.object(TicketBroker, "wait_ready_sync"), hold(broker, "k", wait=0) as ticket:
+        with mock.patch.object(TicketBroker, "wait_ready_sync"), hold_if_available(broker, "k", wait=0) as ticket:
             assert ticket is None
         proxy.cut()
-        with hold(broker, "k", probe=TIMEOUT) as ticket:
+        with hold_if_available(broker, "k", probe=TIMEOUT) as ticket:
             assert ticket is not None
 
 
@@ -104,28 +160,27 @@ def test_transaction_holds_its_locks_until_the_commit_or_rollback(server: Server
             with contextlib.suppress(RuntimeError), transaction.atomic(), atomic_with_locks():
                 print("nested")
     """
-    done = python(script, server.address, prelude=block(PAGE, "python", "def atomic_with_locks("))
+    done = python(script, server.address, prelude=LOCKS_IN_A_TRANSACTION)
     assert stdout_of(done) == "committed 1\nended 0\nended 0\n"
 
 
-def test_adapters_succeed_if_their_release_is_unconfirmed(proxy: Proxy) -> None:
+def test_unconfirmed_release_fails_only_an_explicit_release(proxy: Proxy) -> None:
     with ticketing.connect(proxy.address) as broker:
-        with snippet("acquire").DistributedLock(broker, "a"):
-            proxy.drops_responses = True
+        ticket = broker.hold("a").acquire_sync()
+        proxy.drops_responses = True
+        with pytest.raises(ticketing.TicketReleaseUnconfirmed):
+            ticket.release_sync()
         proxy.cut()
-        page = snippet("lock_until_commit")
-        with mock.patch.object(page, "transaction"), page.atomic_with_locks():
-            page.lock_until_commit(broker, "b", wait=TIMEOUT)
+        with broker.hold("b", wait=TIMEOUT).acquire_sync():
             proxy.drops_responses = True
 
 
 def test_mixed_keys_are_locked_in_order_and_all_or_nothing(server: Server, broker: TicketBroker) -> None:
-    hold = snippet("hold_mixed").hold_mixed
-    with hold(broker, ["d", "b"], ["c", "d"]) as tickets, hold(broker, [], ["c"], wait=0):
+    with hold_mixed(broker, ["d", "b"], ["c", "d"]) as tickets, hold_mixed(broker, [], ["c"], wait=0):
         assert [ticket.key for ticket in tickets] == ["b", "c", "d"]
-        with pytest.raises(TicketTimeout), hold(broker, ["a"], ["d"], wait=0):
+        with pytest.raises(TicketTimeout), hold_mixed(broker, ["a"], ["d"], wait=0):
             pass
         assert is_free(broker, "a")
-    with hold(broker, [str(number) for number in range(257)], []):
+    with hold_mixed(broker, [str(number) for number in range(257)], []):
         eventually(lambda: server.held() == 257)
     eventually(lambda: server.held() == 0)

@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 import ticketing
-from support import BIN, ROOT, manual_modules
+from support import BIN, ROOT, example_modules
 
 WHEEL = os.environ.get("TICKETING_WHEEL", "")
 
@@ -30,9 +30,9 @@ def test_wheel_works_without_a_compiler(tmp_path: Path) -> None:
     bin_dir = tmp_path / "venv" / "bin"
     install: list[str | Path] = [bin_dir / "python", "-m", "pip", "install", "--quiet"]
     subprocess.run([*install, f"pytest=={pytest.__version__}"], check=True)
-    # The page's conftest.py would replace the packaged server.
+    # The example's conftest.py would replace the packaged server.
     for name in "invoices", "test_invoices":
-        (tmp_path / f"{name}.py").write_text(manual_modules()[name])
+        (tmp_path / f"{name}.py").write_text(example_modules()[name])
 
     # No compiler is on PATH, and the virtual environment is not activated.
     env = {"PATH": "", "HOME": str(tmp_path)}

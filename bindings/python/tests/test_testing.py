@@ -12,7 +12,7 @@ from unittest import mock
 
 import pytest
 import ticketing
-from support import BIN, TIMEOUT, block, eventually, manual_modules, python, stdout_of
+from support import BIN, TIMEOUT, block, eventually, example_modules, python, stdout_of
 from ticketing.testing import InProcessServer, Server, ServerNotInstalled, ServerNotStarted
 
 PROGRAM = str(BIN / "ticketing-server")
@@ -43,7 +43,7 @@ def run_pytest(project: Path, *options: str, **files: str) -> subprocess.Complet
 
 
 def test_documented_examples_run(tmp_path: Path) -> None:
-    modules = manual_modules()
+    modules = example_modules()
     tests = ["test_digests", "test_invoices"]
     assert sorted(modules) == ["conftest", "digests", "invoices", "lock_server", "locks", *tests]
     done = run_pytest(tmp_path, **modules, test_guide=block("docs/sdks/python.md", "python", "def test_"))
@@ -77,14 +77,14 @@ class Daily(unittest.TestCase):
 def test_documented_conftest_isolates_a_module_level_client(tmp_path: Path) -> None:
     # These settings import the SDK before conftest.py.
     (tmp_path / "pyproject.toml").write_text(block("docs/sdks/testing.md", "toml", "filterwarnings"))
-    done = run_pytest(tmp_path, "-k", "Daily", **manual_modules(), test_first=DAILY_TEST, test_second=DAILY_TEST)
+    done = run_pytest(tmp_path, "-k", "Daily", **example_modules(), test_first=DAILY_TEST, test_second=DAILY_TEST)
     assert "2 passed" in done.stdout, done.stdout
 
 
 @pytest.mark.usefixtures("developer_environment")
 def test_documented_settings_isolate_a_client_that_a_plugin_imports(tmp_path: Path) -> None:
     (tmp_path / "pyproject.toml").write_text(block("docs/sdks/testing.md", "toml", "lock_server"))
-    done = run_pytest(tmp_path, "-p", "locks", "-k", "Daily", **manual_modules(), test_daily=DAILY_TEST)
+    done = run_pytest(tmp_path, "-p", "locks", "-k", "Daily", **example_modules(), test_daily=DAILY_TEST)
     assert "1 passed" in done.stdout, done.stdout
 
 
@@ -92,7 +92,7 @@ def test_documented_settings_isolate_a_client_that_a_plugin_imports(tmp_path: Pa
 def test_documented_manage_py_isolates_a_client_that_the_settings_import(tmp_path: Path) -> None:
     manage = block("docs/sdks/testing.md", "python", "sys.argv")
     manage += "from django.core.management import execute_from_command_line\nexecute_from_command_line()"
-    for name, text in dict(manual_modules(), manage=manage, settings="import locks", test_daily=DAILY_TEST).items():
+    for name, text in dict(example_modules(), manage=manage, settings="import locks", test_daily=DAILY_TEST).items():
         (tmp_path / f"{name}.py").write_text(text)
     command = [sys.executable, "manage.py", "test", "--settings", "settings"]
     done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=TIMEOUT, check=False)
@@ -100,11 +100,7 @@ def test_documented_manage_py_isolates_a_client_that_the_settings_import(tmp_pat
 
 
 def test_documented_server_module_rejects_a_late_import() -> None:
-    assert "RuntimeError" in python(manual_modules()["lock_server"], prelude="import sys; sys.modules['locks'] = sys\n").stderr
-
-
-def test_documented_in_process_example_runs() -> None:
-    stdout_of(python(block("docs/sdks/testing.md", "python", "with InProcessServer")))
+    assert "RuntimeError" in python(example_modules()["lock_server"], prelude="import sys; sys.modules['locks'] = sys\n").stderr
 
 
 def test_documented_settings_fail_a_test_that_drops_its_ticket(tmp_path: Path) -> None:

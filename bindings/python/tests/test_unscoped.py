@@ -1,7 +1,6 @@
 """What the Python layer adds to an unscoped hold. The conformance scenarios cover its renewal and outcome."""
 
 import asyncio
-import concurrent.futures
 import gc
 import threading
 import time
@@ -11,7 +10,7 @@ from typing import Any, assert_type
 
 import pytest
 import ticketing
-from support import TIMEOUT, Server, block, eventually, in_loop, is_free, join, on_threads, python, stdout_of
+from support import TIMEOUT, Server, eventually, in_loop, is_free, join, on_threads, python, stdout_of
 from test_asyncio import eventually_async
 from ticketing import Ticket, TicketBroker, TicketNotHeld, Tickets
 
@@ -173,21 +172,11 @@ async def test_misuse_is_reported(broker: TicketBroker) -> None:
         ticket.detach()
 
 
-def test_documented_adapter(server: Server, broker: TicketBroker, key: str) -> None:
-    page: dict[str, Any] = {}
-    exec(block("docs/sdks/migration.md", "python", "class DistributedLock"), page)
-    lock, rival = (page["DistributedLock"](broker, key) for _ in range(2))
-    with concurrent.futures.ThreadPoolExecutor() as pool:
-        with lock:
-            assert lock.locked() and not (lock.acquire(False) or rival.acquire(False) or rival.acquire(timeout=0.1))
-            waiter = pool.submit(rival.acquire)
-            eventually(lambda: server.waiting() == 1)
-        assert waiter.result(TIMEOUT) and not lock.locked()
-    server.force_release(key, rival.ticket.token)
-    assert not rival.acquire(False)
+def test_release_reports_a_forced_release(server: Server, broker: TicketBroker, key: str) -> None:
+    ticket = broker.hold(key).acquire_sync()
+    with pytest.raises(ticketing.TicketTimeout):
+        broker.hold(key, wait=0).acquire_sync()
+    server.force_release(key, ticket.token)
     with pytest.raises(TicketNotHeld):
-        rival.release()
-    with pytest.raises(RuntimeError, match="unlocked"):
-        rival.release()
-    assert rival.acquire(False)
-    rival.release()
+        ticket.release_sync()
+    assert is_free(broker, key)

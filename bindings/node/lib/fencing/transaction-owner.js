@@ -2,6 +2,9 @@
 
 // The default of `managed`: recognizes transactions that a library will commit. After a plain ROLLBACK, their later
 // writes would autocommit.
+//
+// It reads properties that Knex and Sequelize set on their connections. If a later release omits them, the guard cannot
+// detect the change. `managed: true` does not depend on them.
 
 const { callStack } = require('../call-stack.js');
 

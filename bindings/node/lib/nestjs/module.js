@@ -90,10 +90,18 @@ class TicketingModule {
   }
 
   /**
-   * Configures the client. Invalid options fail the application's startup; an unavailable server does not.
+   * Configures the client. Invalid options fail the application's startup; an unavailable server does not. If the servers
+   * reject the client, or none is reachable within 10 s, the module emits a `TicketWarning`.
    *
-   * An explicit `drainTimeout` also signals the `Locked` methods that the shutdown of NestJS waits for, and bounds that
-   * wait. Without one, they run to completion.
+   * The shutdown of NestJS waits without a limit for requests, BullMQ jobs and schedules with `waitForCompletion`, so their
+   * `Locked` methods run to completion. An explicit `drainTimeout` bounds that wait:
+   *
+   * 1. After 5 s, or half of `drainTimeout` if that is less, the signal of the call aborts. Its lock stays held.
+   * 2. After `drainTimeout`, the call rejects with `TicketClosed`, which says whether the method started. A running method
+   *    loses its lock. A BullMQ job that has not started is delayed instead.
+   *
+   * For a call that starts during the shutdown, both times count from its own start. BullMQ's wait for an unresponsive Redis
+   * can still block the shutdown indefinitely.
    *
    * @param {BrokerOptions} options
    */

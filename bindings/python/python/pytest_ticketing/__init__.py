@@ -37,7 +37,11 @@ def ticketing_server() -> Iterator[Server | InProcessServer]:
 
 @pytest.fixture
 def ticketing_broker(ticketing_server: Server | InProcessServer) -> Iterator[TicketBroker]:
-    """A per-test `TicketBroker` connected to `ticketing_server`. Its locks are released on teardown."""
+    """A per-test `TicketBroker` connected to `ticketing_server`. Its locks are released on teardown.
+
+    So are those that any client in the process has detached or left in a minimum hold. Locks that were acquired by a
+    subprocess, or by a fixture with a wider scope, stay held.
+    """
     import ticketing
 
     with ticketing.connect(ticketing_server.address) as broker:

@@ -18,7 +18,9 @@ With threads, use `with` and the `_sync` variant of each method:
 No lock can stop a paused holder from resuming after its lease has expired. Write
 `ticket.token` in the same transaction as your data, and reject lower tokens.
 
-Connection events are logged to the `ticketing` logger.
+Connection events are logged to the `ticketing` logger, with details at `DEBUG`. A slow or failing handler does not block
+the client: the buffer is bounded, and dropped lines are counted. If logging is not configured, standard error shows every
+warning except two routine ones: a failed connection, which the client reopens, and a `keep` above `--max-hold`.
 """
 
 import sys as _sys

@@ -157,6 +157,10 @@ class Acquire(AcquireBase[Ticket]):
 
     Without an event loop, one thread calls `wait_sync`, while other threads can
     query the queue position, change the limit or cancel the acquire.
+
+    The lease keeps running while the ticket sits in a finished task. If it has expired by the time you await the task,
+    `token`, `detach` and `with` raise `TicketInsufficientLease`. `min_remaining` is checked when the task receives the
+    ticket, so await the acquire directly if you depend on it.
     """
 
     # Shown in the repr of a task.

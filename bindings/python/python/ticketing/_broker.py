@@ -148,11 +148,13 @@ class TicketBroker:
 
         A loss or a stop request, such as `close`, cancels an async block. A thread must check `ticket.should_stop()`.
         So must an async generator whose consumer resumes it from other tasks, because only the entering task is cancelled.
+        If that task has ended, a loss logs a warning.
 
         Entering raises the errors of `acquire`, and `TicketUnsupported` if it needs a renewal that the server lacks. Exiting raises
         `TicketNotHeld`, with a `loss_reason`, if the lock was lost or a stop request ended an async block. The work may
         then have committed. An exception from the block takes precedence, and any other failed release is logged.
         Inside Django's `atomic()`, a blocking `hold` block raises `TicketInvalidInput`: its release would precede the commit.
+        Other blocking calls emit a `TicketWarning` at such a release. The transaction of a `TestCase` is exempt.
 
         >>> async def sell(broker: "TicketBroker") -> None:
         ...     async with broker.hold("seat:12") as ticket:
@@ -197,6 +199,7 @@ class TicketBroker:
         Otherwise its exit raises `TypeError`; see `TryLock`. A list of keys is skipped unless all of them are available.
 
         With `hold_at_least`, a job that several hosts schedule runs once. An outage is raised, and is not a skip.
+        Catching `TicketTimeout` around `hold` is no substitute, because it would also hide the timeouts of nested locks.
         """
         options = _try_hold_options(locals()) | {"hold": True}
         if is_key_list(key):
@@ -521,6 +524,10 @@ class TicketBroker:
         Running blocks and terms get a stop request (see `Ticket.should_stop`), and are renewed for up to
         `drain_timeout`. One that is still running then gets a loss, and its lease expires.
         An unscoped hold counts as a running block until its release.
+
+        The package closes all clients at the interpreter's exit, also in forked children and `multiprocessing` workers.
+        Python first waits for non-daemon threads without a limit, so close the client yourself if they run until a signal.
+        A process that is killed or calls `os._exit`, as Celery's prefork workers do, leaves its leases to expire.
         """
         self._closed = True
         await run(self._client.close)

@@ -371,6 +371,10 @@ class Lock(HoldBase[Ticket]):
     The lock is released when the function returns. A generator function, or a `def` that returns a coroutine, would run
     later, so it raises `TypeError`. Any other returned generator, coroutine or unfinished future emits a `TicketWarning`.
 
+    If a signal handler raises, as for Ctrl-C or a time limit, the block ends as after any other exception, even during its
+    entry or exit. That requires a `with` statement directly on the lock or ticket, or a decorator. `contextlib.ExitStack`
+    and `contextmanager` are Python code, which an exception can interrupt before it reaches the lock's exit.
+
     Each `with` block needs its own `Lock`. Sharing one between tasks or threads raises `RuntimeError`.
 
     Acquiring raises the same errors as `TicketBroker.acquire`. The lock is released on

@@ -20,6 +20,9 @@ class StopEvent(threading.Event):
     (`asyncio.CancelledError` in a coroutine). A running block gets a stop request, and holds
     its lock until it ends. An async `hold` that this cancels raises `TicketNotHeld`, with the reason `closed`.
 
+    Set it in a signal handler. The handler suspends any block on the main thread, so `close_sync` there could only time
+    out, and `sys.exit` would release the lock while the block's threads are stopping.
+
     >>> def export(broker: "TicketBroker", shutdown: "StopEvent") -> None:
     ...     with broker.hold("export", stop=shutdown) as ticket:
     ...         while not ticket.wait_for_stop_sync(timeout=1):

@@ -34,14 +34,18 @@ _UNWIND_SECS = 1
 
 
 class LockedCommand(BaseCommand):
-    """Holds a lock while the command runs. It also works as a mixin, before another command class.
+    """Holds a lock while the command runs.
+
+    To lock an existing command, use this class as a mixin: `class Command(LockedCommand, clearsessions.Command)`.
 
     Raises `CommandError` if the lock is not acquired, with `returncode` 75 if another process holds
-    it, and if the command returns after a loss. The options after `lock_key` are those of `TicketBroker.hold`.
+    it. It also raises that error inside `atomic()`, and if the command returns after a loss.
+    The options after `lock_key` are those of `TicketBroker.hold`.
 
-    After SIGTERM, the command has the client's `drain_timeout` to finish, unless the program handles
-    that signal. A slower command logs `forcing exit after SIGTERM`, exits within another second, and
-    leaves its lease to expire. This has limits:
+    SIGTERM and Ctrl-C are stop requests, unless the program handles them. Ctrl-C also raises `KeyboardInterrupt`, after
+    which other threads have the client's `drain_timeout` to finish. After SIGTERM, the whole command has that long, and
+    exits with 143 unless it raises. A slower command logs `forcing exit after SIGTERM`, exits within another second,
+    and leaves its lease to expire. This has limits:
 
     - Child processes are killed only on Linux, and not if they have called `setsid` or lost their
       parent. `ticketing hold` also supervises orphans.
@@ -50,6 +54,7 @@ class LockedCommand(BaseCommand):
       running.
     - A blocked C call delays the stop request and the exit if it holds the GIL, or if the command uses
       gevent, eventlet or its own signal wakeup descriptor (asyncio's `add_signal_handler`).
+    - Windows has no SIGTERM, so only Ctrl-C stops the command gracefully there.
     """
 
     #: The client. Required.

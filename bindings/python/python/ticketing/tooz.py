@@ -41,7 +41,12 @@ def _tooz_errors(context: str) -> Generator[None]:
 
 
 class TicketingLock(locking.Lock):
-    """An auto-renewed lock, which threads can share. A thread's shared acquires are re-entrant. Errors are `ToozError`."""
+    """An auto-renewed lock, which threads can share. A thread's shared acquires are re-entrant. Errors are `ToozError`.
+
+    Other readers queue behind a waiting writer. A blocking acquire raises `ToozError` after 24 hours, and
+    `ToozConnectionError` if the server rejects it, as it can during a leader change. During an outage, an acquire with a
+    timeout also raises that error instead of returning `False`. After a loss, a `with` block raises `ToozError`.
+    """
 
     def __init__(self, driver: TicketingDriver, name: bytes) -> None:
         super().__init__(name)
@@ -166,7 +171,19 @@ class _Block:
 
 
 class TicketingDriver(coordination.CoordinationDriver):
-    """Created by `get_coordinator`. Invalid options raise `ToozError` there or in `start`."""
+    """Created by `get_coordinator`. Invalid options raise `ToozError` there or in `start`.
+
+    In the URL, separate the nodes of a cluster with commas. Options go in the query string, or to `get_coordinator`:
+
+    - `lock_timeout`: the lease in seconds (30). No heartbeat is needed.
+    - `timeout`: how long `start` waits for a connection, in seconds (10).
+    - `drain_timeout`: how long `stop` waits for the locks of other threads, in seconds (5). Their leases then expire.
+    - `secret_file`: a file with the client secret.
+    - `tls`, `ca_file`: `tls=true` uses the system trust store, and `ca_file` a private CA.
+    - `cert_file`, `key_file`: TLS with a client certificate.
+
+    Groups, elections and `break_` raise `tooz.NotImplemented`.
+    """
 
     CHARACTERISTICS: tuple[coordination.Characteristics, ...] = (
         coordination.Characteristics.DISTRIBUTED_ACROSS_THREADS,

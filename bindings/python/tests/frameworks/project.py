@@ -35,6 +35,7 @@ class Project(contextlib.ExitStack[None]):
             path.write_text(text.replace("127.0.0.1:5225", servers).replace("//127.0.0.1:6379", f"//{self.redis}"))
         self.write("mysite/settings.py", "INSTALLED_APPS += ['shop']")
         self.write("shop/__init__.py", "")
+        self.write("shop/admin.py", (ROOT / "examples/frameworks/django_admin.py").read_text())
         self.write("shop/models.py", MODELS)
         self.env = {
             "PYTHONPATH": f"{directory}{os.pathsep}{Path(__file__).parent}",

@@ -1,4 +1,4 @@
-// Runs the `guardPostgres` snippets of docs/sdks/fencing.md with each library.
+// Runs the `guardPostgres` snippets of its doc comment with each library.
 
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
@@ -18,7 +18,7 @@ import { DataSource } from 'typeorm';
 
 import { database } from './databases.mjs';
 
-const PAGE = readFileSync(new URL('../../../../docs/sdks/fencing.md', import.meta.url), 'utf8');
+const COMMENTS = readFileSync(new URL('../../../../bindings/node/fencing.js', import.meta.url), 'utf8').replaceAll(/^ \* ?/gm, '');
 
 // The key would break a statement that does not bind it.
 const claim = (token, domain = '0'.repeat(32)) => ({ key: "seat:'$1?\\", token, domain });
@@ -51,8 +51,8 @@ const libraries = {
   },
 };
 
-/** Returns the library's transaction in the manual, and its body. */
-const findSnippet = (name) => PAGE.match(new RegExp(`^// ${name}.*\n.*\n([^]*?)^}\\);`, 'm'));
+/** Returns the library's transaction in the doc comment, and its body. */
+const findSnippet = (name) => COMMENTS.match(new RegExp(`^// ${name}.*\n.*\n([^]*?)^}\\);`, 'm'));
 
 function runSnippet(source, variables) {
   const scope = { sql, CompiledQuery, guardPostgres, ticket: claim(9n), ...variables };

@@ -1,4 +1,4 @@
-// Extracts the programs of docs/sdks/node-frameworks.md.
+// Extracts the programs of docs/sdks/node-frameworks.md and examples/frameworks.
 
 import assert from 'node:assert/strict';
 import { cp, readFile, symlink, writeFile } from 'node:fs/promises';
@@ -10,8 +10,8 @@ import { Process, repository, temporary } from '../../../../bindings/node/test/s
 export async function example(t, name, replacements = {}) {
   const page = await readFile(path.join(repository, 'docs/sdks/node-frameworks.md'), 'utf8');
   const blocks = new Map([...page.matchAll(/^```\w+\n(?:\/\/ )?(.*)\n([^]*?)^```/gm)].map(([, file, source]) => [file, source]));
-  assert.deepEqual([...blocks.keys()], ['nestjs.mts', 'nestjs-bullmq.mts', 'node-cron.mjs', 'bullmq.mjs', 'opentelemetry.mjs']);
-  let source = blocks.get(name);
+  assert.deepEqual([...blocks.keys()], ['nestjs.mts', 'node-cron.mjs']);
+  let source = blocks.get(name) ?? (await readFile(path.join(repository, 'examples/frameworks', name), 'utf8'));
   for (const [from, to] of Object.entries(replacements)) {
     assert.ok(source.includes(from), `${name} does not contain ${from}`);
     source = source.replace(from, to);

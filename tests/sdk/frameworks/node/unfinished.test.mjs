@@ -1,4 +1,4 @@
-// No example of docs/sdks/node-frameworks.md reports unfinished work as a success.
+// No example of docs/sdks/node-frameworks.md or examples/frameworks reports unfinished work as a success.
 
 import assert from 'node:assert/strict';
 import { appendFileSync, writeFileSync } from 'node:fs';

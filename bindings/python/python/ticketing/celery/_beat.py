@@ -56,12 +56,23 @@ REACHABLE_SECS = 1.0
 
 
 class StandbyScheduler(Scheduler):
-    """Sends tasks only while it is the elected leader. It also works as a mixin, before another scheduler class.
+    """Sends tasks only while it is the elected leader.
 
-    A leader steps down if it cannot reach Celery's message broker, or if a tick takes 20 s.
+    A leader steps down if it cannot reach Celery's message broker, or if a tick blocks for 20 s while a standby is waiting.
 
-    Interval entries, unless they are one-off, fire at multiples of their interval since the Unix epoch. Invalid attributes
-    raise `TicketInvalidInput` or `TypeError` when beat starts.
+    Interval entries, unless they are one-off, fire at multiples of their interval since the Unix epoch: a daily one at
+    00:00 UTC. The leader claims each interval or crontab firing with a 250 s lock, so host clocks must agree within three
+    minutes. If an in-memory server restarts, the last minute's firing can repeat. Other schedules, such as `solar`, have no
+    claims and restart at each election, so clock skew can repeat their firings.
+
+    A firing is sent up to 60 s late if no scheduler was running or the lock service was unavailable, and the firings of a
+    takeover are merged into one. A firing is missed if the scheduler or a connection fails between the claim and the send.
+
+    To extend another scheduler, such as that of django-celery-beat, list it second:
+    `class Scheduler(StandbyScheduler, DatabaseScheduler)`. After a loss, a leader discards its unsaved run counts.
+
+    Invalid attributes raise `TicketInvalidInput` or `TypeError` when beat starts. Beat also exits at startup if a task's
+    `hold_at_least` is not below its interval.
     """
 
     #: The client. Required.

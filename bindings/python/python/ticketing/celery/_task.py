@@ -93,9 +93,10 @@ def locked[**P, R](
 ) -> Callable[[Callable[P, R]], Callable[P, R | None]]:
     """Returns a decorator, for use below `@app.task`, that holds a lock while the task runs.
 
-    `key` is a `str.format` template over the task's arguments. A call raises `TicketInvalidInput` if a field is a
-    collection, unless the field has a conversion such as `!s`. The ticket is `self.request.ticket`. After a loss, a task
-    that returns normally fails with `TicketNotHeld`. If the lock is not acquired within `wait`, `on_contention` applies:
+    `key` is a `str.format` template over the task's arguments, and passes through `key_for`. It names one lock, so to lock
+    several keys, call `hold` inside the task. A call raises `TicketInvalidInput` if a field is a collection, unless the
+    field has a conversion such as `!s`. The ticket is `self.request.ticket`. After a loss, a task that returns normally
+    fails with `TicketNotHeld`. If the lock is not acquired within `wait`, `on_contention` applies:
 
     - `retry`, the default: sends the task again, after a random 0.5 to 1.5 times `countdown`. This does not count against
       `max_retries`, and bypasses a base class's `apply_async`. `wait` defaults to 0, so a task occupies no worker while
@@ -106,13 +107,24 @@ def locked[**P, R](
       holder may be the task's own failed attempt. A redelivery is skipped after twice the `lease`
       or `hold_at_least`, which only a running holder outlasts.
 
+    With `retry`, a key can be idle while its tasks are delayed, so `wait=1` drains a burst for one key faster. If other
+    callers always wait for the key, a task that does not wait can starve, so give it their `wait`. The wait counts against
+    the task's time limit. Set `expires` to bound how long a task is sent again. Celery keeps a delayed task in a worker,
+    so if that worker is killed, Redis redelivers the task after its `visibility_timeout` (one hour by default).
+
     If an outage or a leader change fails the acquire, `skip` raises, and the other modes send the task again.
-    If the worker's client is misconfigured or closed, every mode logs an error and sends the task again.
+    If the worker's client is misconfigured, is closed or has no right to the key, every mode logs `task not started`
+    and sends the task again.
     Every mode also sends it again if its soft time limit fires before it has started.
 
     A task that cannot be sent, as during an outage of Celery's broker, stays in the worker, which tries the lock and the
     send again every second. After its soft time limit, it tries only the send. Its hard time limit still ends it.
-    A send that fails after the broker has stored the message can make the task run twice.
+    A send that fails after the broker has stored the message can make the task run twice. A worker of kombu 5.7.0 that has
+    a delayed task crashes when Redis restarts, with or without this decorator, so run it under a supervisor.
+
+    A task keeps its lock while Celery's shutdown waits for it. To bound that wait, set `worker_soft_shutdown_timeout` and the
+    environment variable `REMAP_SIGTERM=SIGQUIT`. An exception, including `SoftTimeLimitExceeded`, signals the ticket and then
+    releases the lock, so the task's threads must also check `ticket.should_stop()`.
 
     Several `locked` decorators acquire from the top down. If a lower one sends the task again, the locks above it are
     released first, without their minimum holds. `self.request.ticket` is the ticket of the lowest one.
@@ -121,6 +133,8 @@ def locked[**P, R](
     afterwards. A failed attempt also keeps the lock for the rest of the minimum. Its own retry
     releases that lock once the attempt has ended, except in the cases below.
     It never releases a lock that the attempt has lost, or that another thread's block still uses.
+    A waiting duplicate can acquire the lock before the retry does. The minimum starts again with each attempt, so a long one
+    can cover the next firing. For a daily task, see "Once a day" in docs/sdks/recipes.md.
 
     `self.retry()` sends its message while the attempt is still running. The attempt therefore reports its end by
     locking a second key, `KEY:failed:TOKEN`, and the retry releases nothing until it sees that mark.
@@ -139,7 +153,7 @@ def locked[**P, R](
     - A backlog delays the retry until its mark has expired.
     - The mark cannot be locked or read. The worker logs a warning.
 
-    The other options are those of `TicketBroker.hold`. An invalid one raises `TicketInvalidInput`
+    The other options are those of `TicketBroker.hold`, but `keep` defaults to 24 h. An invalid one raises `TicketInvalidInput`
     or `TypeError` at import time.
     """
     check_broker("broker", broker)

@@ -57,6 +57,11 @@ def guard(connection: Connection, ticket: Claims, *, table: str = TABLE) -> None
     rolled back. Driver errors, such as a deadlock, propagate unchanged.
     An invalid ticket raises `ValueError`.
 
+    If you catch a rejection and continue, a later write runs unfenced in a new transaction, even inside sqlite3's
+    `with connection`. The guard prevents that write only in psycopg's `transaction()`, and in psycopg2's `with connection`
+    or its `BEGIN` in autocommit mode, until the next guard, commit or rollback. A rollback to a savepoint removes that
+    protection, so guard in the outermost transaction.
+
     >>> import sqlite3
     >>> from ticketing import Grant
     >>> connection = sqlite3.connect(":memory:")

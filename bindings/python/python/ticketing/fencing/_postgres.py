@@ -52,7 +52,13 @@ async def guard_postgres_async(
     table: str = TABLE,
     placeholder: Literal["$1", "%s"] = "$1",
 ) -> None:
-    """Like `guard_postgres`, for an async library. With asyncpg, pass `lambda sql, values: db.fetch(sql, *values)`."""
+    """Like `guard_postgres`, for an async library. With asyncpg:
+
+    >>> async def sell(broker, pool, buyer):
+    ...     async with broker.hold("seat:12") as ticket, pool.acquire() as db, db.transaction():
+    ...         await guard_postgres_async(lambda sql, values: db.fetch(sql, *values), ticket)
+    ...         await db.execute("UPDATE seats SET buyer = $1 WHERE id = 12", buyer)
+    """
     _check_callable(execute)
     try:
         check = Check("postgresql", placeholder, ticket, table, None)

@@ -38,16 +38,29 @@ def guard(session: Session | scoped_session[Any] | Connection, ticket: Claims, *
     A `scoped_session`, such as Flask-SQLAlchemy's `db.session`, stands for its current session.
     Raises the same errors, and rolls back the session on a `FencingError`.
 
-    The first guard with a token reloads the cached columns of the session's unmodified objects, so compute new values
-    after it. It flushes and expires nothing. It only compares the data that it cannot reload safely, and raises
-    `UnusableFence` if that differs from the database: a loaded collection or reference, a mutable value such as JSON,
-    a version counter, a column of a modified object, or the deleted row of an unmodified one. It cannot distinguish
-    another holder's write from your own edit in place, or from a collection that was loaded with a filter, so those
-    raise too. Start a new session inside the lock instead. A modified object, and data that it cannot compare, cause a
-    `TicketWarning`.
-    An object that you add or merge after the guard is not reloaded, so query it again instead.
-    To reload and compare nothing, pass `session.connection()`. If you use `schema_translate_map`, import this module before the
-    first query, so that it detects the sessions that mix schemas.
+    A session caches the objects that it has loaded, so an order that you loaded before the grant can still look unpaid
+    after the previous holder has paid it. **Start a new session inside each lock**, which avoids all the following cases.
+
+    The first guard with a token reloads the cached columns of the session's unmodified objects, so check conditions and
+    compute new values after it. It flushes and expires nothing. An object that you add or merge after the guard is not
+    reloaded, and causes no warning, so query it again instead. A change that the session has flushed before the guard,
+    also through autoflush, has already overwritten the row, and the guard cannot detect that.
+
+    The guard only compares the data that it cannot reload safely, and raises `UnusableFence` if that differs from the
+    database: a loaded collection or reference, a mutable value such as JSON, a version counter, a column of a modified
+    object, or the deleted row of an unmodified one. It cannot distinguish another holder's write from your own edit in
+    place, or from a collection that was loaded with a filter, so those raise too.
+
+    A modified object causes a `TicketWarning`, and so does data that the guard cannot compare:
+
+    - SQL expressions such as a `column_property`, and objects that have an `identity_token`.
+    - Every object of a session in which a query had another `schema_translate_map` than the guarded connection. Set the map
+      on the engine or the connection instead. The guard detects this only if this module was imported before that query,
+      and not lazily.
+
+    To reload and compare nothing, pass `session.connection()`. Do that if you compare a version column yourself, or load
+    objects from outside their mapped table, as with `from_statement`. The guard cannot detect either, so it logs each
+    attribute that it changes, once.
     """
     _warn(_guard(session() if isinstance(session, scoped_session) else session, ticket, table))
 

@@ -1,2 +1,1 @@
-//! Compiles the Rust examples in docs/sdks/fencing.md as doctests.
-#![cfg_attr(doctest, doc = include_str!("../../../../../docs/sdks/fencing.md"))]
+//! The tests of the sqlx guards are in `tests`.
