@@ -35,7 +35,7 @@ const LOCATIONS: &[(&str, &str)] = &[
     ("examples/shop/spring/pom.xml", "<artifactId>ticketing…<version>"),
     ("docs/*.md", "<artifactId>ticketing…<version>"),
     ("docs/*.md", "io.github.ticketing-lock:…:"),
-    ("docs/*.md", "ticketing-go-"),
+    ("CONTRIBUTING.md", "ticketing-go-"),
     ("docs/*.md", "ticketing-"),
     ("docs/*.md", "ticketing_"),
 ];

@@ -33,6 +33,8 @@ const TESTS: &[&str] = &[
     "bindings/python/pyproject.toml",
     "bindings/python/tests",
     "bindings/uniffi/ruby/test",
+    "examples/jobs",
+    "examples/testing",
     "tests/sdk/conformance/scenarios",
     "tests/sdk/lifecycle",
     // These need the sources.
@@ -99,7 +101,7 @@ impl Installed {
         Ok(Self { consumer, c_prefix, venv })
     }
 
-    /// Runs `tests`, and fails if a runner missed a conformance case. No other suite of the gate runs these runners.
+    /// Runs `tests`, and fails if a runner missed a conformance case.
     fn conforms(&self, runners: &[&str], tests: impl FnOnce() -> Result<()>) -> Result<()> {
         conformance::check_in(&self.consumer.directory.join("target/conformance"), runners, tests)
     }
