@@ -32,7 +32,7 @@ pub(crate) enum Exit {
     InsufficientLease = 107,
     /// the lock to release or renew was not held with this token; leader: there is none
     NotHeld = 108,
-    /// no response to the release; the lock is released at lease expiry at the latest
+    /// no response to the release; at worst, the lease expires
     ReleaseUnconfirmed = 109,
     /// the server rejected the credential, or denied access to the key
     Auth = 110,
@@ -42,7 +42,7 @@ pub(crate) enum Exit {
     WrongDomain = 112,
     /// rejected by the client: too many pending requests, or the server lacks a feature
     Unavailable = 113,
-    /// the command succeeded, but its background processes had to be terminated
+    /// the command succeeded, but its background processes were terminated
     BackgroundTerminated = 114,
     /// the command was found but could not be executed
     NotExecutable = 126,
