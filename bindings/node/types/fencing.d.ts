@@ -19,6 +19,12 @@ import type { TicketError } from './index.js';
  * An error aborts the transaction, so it cannot commit even if the error is caught. Every later statement fails until
  * the caller, or the library that owns the transaction, rolls back. Guard in the outermost transaction, because a rollback
  * to a savepoint undoes the abort. A rejection within a savepoint emits a process warning. `managed` has no effect.
+ * **Roll back before you return the client to its pool**, and close the client if that fails.
+ *
+ * In a Knex transaction, pass `await trx.client.acquireConnection()` as the client. In Sequelize 6, pass
+ * `transaction.connection`. Both libraries roll back for you.
+ *
+ * A parsed grant must include its `owner`. Invalid input, such as an empty list or a grant without a domain, is a `RangeError`.
  */
 export function guardPg(client: PgClient, ticket: Claims, options?: FenceOptions & {
     managed?: boolean | undefined;
@@ -81,8 +87,42 @@ export type FenceOptions = {
 };
 
 /**
- * Like `guardPg`, for any PostgreSQL library. docs/sdks/fencing.md has the call for Drizzle, Kysely, TypeORM, postgres.js
- * and Prisma.
+ * Like `guardPg`, for any PostgreSQL library. Inside `hold`:
+ *
+ * ```js
+ * // Drizzle, with `sql` from 'drizzle-orm'
+ * await db.transaction(async (tx) => {
+ *   await guardPostgres((text, values) => {
+ *     const parts = text.split(/\$\d+/);
+ *     return tx.execute(sql(Object.assign(parts, { raw: parts }), ...values));
+ *   }, ticket);
+ *   await write(tx);
+ * });
+ *
+ * // Kysely, with `CompiledQuery` from 'kysely'
+ * await db.transaction().execute(async (tx) => {
+ *   await guardPostgres((text, values) => tx.executeQuery(CompiledQuery.raw(text, values)), ticket);
+ *   await write(tx);
+ * });
+ *
+ * // TypeORM
+ * await db.transaction(async (tx) => {
+ *   await guardPostgres((text, values) => tx.query(text, values), ticket);
+ *   await write(tx);
+ * });
+ *
+ * // postgres.js
+ * await db.begin(async (tx) => {
+ *   await guardPostgres((text, values) => tx.unsafe(text, values), ticket);
+ *   await write(tx);
+ * });
+ *
+ * // Prisma
+ * await db.$transaction(async (tx) => {
+ *   await guardPostgres((text, values) => tx.$queryRawUnsafe(text, ...values), ticket);
+ *   await write(tx);
+ * });
+ * ```
  *
  * `execute` runs one statement in the open transaction, and returns its rows (objects or arrays), or a result with
  * `rows`. The placeholders are `$1`, `$2` and so on, each once and in that order.
@@ -92,6 +132,9 @@ export type FenceOptions = {
  *
  * A statement keeps running after pg's `query_timeout`. The guard then rejects only once that statement has ended and the
  * transaction is aborted. After 100 s, it stops waiting and emits a process warning, so keep `lock_timeout` below that.
+ *
+ * A lost `pg` connection crashes the process unless it has an `error` listener. `guardPg` adds one, but this guard cannot,
+ * so on a `pg` pool, add it yourself: `pool.on('connect', (client) => client.on('error', () => {}))`.
  */
 export function guardPostgres(execute: (sql: string, values: string[]) => PromiseLike<unknown>, ticket: Claims, options?: FenceOptions): Promise<void>;
 
@@ -100,7 +143,11 @@ export function guardPostgres(execute: (sql: string, values: string[]) => Promis
  *
  * A rejection rolls back the transaction, so a later write would commit on its own. Set `managed` if a query builder or
  * an ORM owns the transaction. A rejection then replaces it with a read-only one, so every later write fails until the
- * owner commits or rolls back. Savepoints do not survive.
+ * owner commits or rolls back. Savepoints do not survive. The guard cannot reliably detect such an owner, so without
+ * `managed`, a write after a caught `StaleToken` can commit.
+ *
+ * In Knex, pass `await trx.client.acquireConnection()`, and in Sequelize 6 `transaction.connection`, both with
+ * `{ managed: true }`.
  */
 export function guardMysql(connection: MysqlConnection | {
     promise(): MysqlConnection;
@@ -123,8 +170,8 @@ export type MysqlConnection = {
 /**
  * Like `guardMysql`, inside `database.transaction(…).immediate(…)` of `better-sqlite3`.
  *
- * Set `managed` in such a function. A rejection then makes the commit fail. That requires the pragma `foreign_keys`,
- * which the driver enables; if it is off, the transaction is rolled back.
+ * Set `managed` in such a function, and in a Knex transaction. A rejection then makes the commit fail.
+ * That requires the pragma `foreign_keys`, which the driver enables; if it is off, the transaction is rolled back.
  */
 export function guardSqlite(database: SqliteDatabase, ticket: Claims, options?: FenceOptions & {
     managed?: boolean | undefined;

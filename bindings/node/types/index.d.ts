@@ -500,7 +500,12 @@ export class Ticket {
      * `TicketNotHeld` after a loss. A release that gets no response only emits a process warning. Has no effect inside the
      * ticket's callback.
      *
-     * If the block throws too, the language combines the errors in a `SuppressedError`.
+     * If the block throws too, the language combines the errors in a `SuppressedError`. It does not report that exception to
+     * the ticket, so unlike a failed callback, a failed scope does not abort `signal`. To stop work that is still running, call
+     * `stepDown`.
+     *
+     * `using` takes ownership, as for any resource, so declare a ticket with it only once. Any read of a ticket's dispose
+     * method counts as the start of such a scope.
      */
     [Symbol.asyncDispose](): Promise<void>;
     /**
@@ -767,7 +772,12 @@ export class Tickets {
      * `TicketNotHeld` after a loss. A release that gets no response only emits a process warning. Has no effect inside the
      * ticket's callback.
      *
-     * If the block throws too, the language combines the errors in a `SuppressedError`.
+     * If the block throws too, the language combines the errors in a `SuppressedError`. It does not report that exception to
+     * the ticket, so unlike a failed callback, a failed scope does not abort `signal`. To stop work that is still running, call
+     * `stepDown`.
+     *
+     * `using` takes ownership, as for any resource, so declare a ticket with it only once. Any read of a ticket's dispose
+     * method counts as the start of such a scope.
      */
     [Symbol.asyncDispose](): Promise<void>;
     /**

@@ -5,10 +5,18 @@ import type { AcquireOptions, BrokerOptions, HoldOptions, Ticket } from './index
 /** A global module that provides one `TicketBroker`, and closes it after every other module has shut down. */
 export class TicketingModule {
     /**
-     * Configures the client. Invalid options fail the application's startup; an unavailable server does not.
+     * Configures the client. Invalid options fail the application's startup; an unavailable server does not. If the servers
+     * reject the client, or none is reachable within 10 s, the module emits a `TicketWarning`.
      *
-     * An explicit `drainTimeout` also signals the `Locked` methods that the shutdown of NestJS waits for, and bounds that
-     * wait. Without one, they run to completion.
+     * The shutdown of NestJS waits without a limit for requests, BullMQ jobs and schedules with `waitForCompletion`, so their
+     * `Locked` methods run to completion. An explicit `drainTimeout` bounds that wait:
+     *
+     * 1. After 5 s, or half of `drainTimeout` if that is less, the signal of the call aborts. Its lock stays held.
+     * 2. After `drainTimeout`, the call rejects with `TicketClosed`, which says whether the method started. A running method
+     *    loses its lock. A BullMQ job that has not started is delayed instead.
+     *
+     * For a call that starts during the shutdown, both times count from its own start. BullMQ's wait for an unresponsive Redis
+     * can still block the shutdown indefinitely.
      */
     static forRoot(options: BrokerOptions): TicketingDynamicModule;
     /**
@@ -49,14 +57,33 @@ export type TicketingAsyncOptions = {
 
 /**
  * Runs an async method of a provider or controller under an auto-renewed lock. `key` is a key, or a function of the
- * method's arguments whose result is passed through `keyFor`. On a `Cron` method, set `skip` and `holdAtLeast`, so that
- * each firing runs in at most one replica.
- *
- * On the `process` method of a BullMQ processor, a job that cannot get its lock is delayed by 2.5 to 7.5 s, which consumes
- * no attempt. That covers contention, an outage and a shutdown. With `skip`, and on other methods, no job is delayed.
+ * method's arguments whose result is passed through `keyFor`. Locks are not reentrant. Put this above a transaction
+ * decorator, so that the commit precedes the release.
  *
  * Invalid arguments throw `TypeError` or `TicketInvalidInput` at startup. The method rejects like `hold`, which
- * includes `TicketNotHeld` after a loss.
+ * includes `TicketNotHeld` after a loss. A method that returns an `Observable` or a generator rejects with `TypeError`,
+ * because that work would run unlocked. A stream, or a `StreamableFile` with one, causes a warning for the same reason.
+ *
+ * On a `Cron` method, each firing runs in at most one replica if you follow these rules:
+ *
+ * - Set `skip`, and a `holdAtLeast` above the clock skew between replicas. Startup fails unless it is below the schedule's
+ *   shortest interval, which daylight saving time can shorten by an hour. If `CronJob.setTime()` later makes the interval
+ *   too short, the option is ignored, with a warning.
+ * - Give the job a `name` if its class or method name can differ between replicas. Each firing is claimed for 60 s by
+ *   locking a key with that name, which depends on the private metadata of `Cron`. A firing can repeat only if a replica is
+ *   later than that, or if the servers lose their state. A direct call counts as the latest firing.
+ *
+ * `Interval` fails the startup, because it fires at different times in each replica. Use `Cron` or an elector.
+ *
+ * On the `process` method of a BullMQ processor, a job that cannot get its lock is delayed by 2.5 to 7.5 s, which consumes
+ * no attempt. That covers contention, an outage and a shutdown. With `skip`, and on other methods, including
+ * `super.process`, no job is delayed.
+ *
+ * - A key can be idle while its jobs are delayed, so `{ wait: 1 }` drains a burst for one key faster. If other callers
+ *   always wait for the key, a job that does not wait can starve, so give it their `wait`.
+ * - Each delay counts against the worker's `maxStartedAttempts`, so leave that option unset.
+ * - A job that has started is never delayed, because its code would run again. A failed attempt keeps its lock for the rest
+ *   of `holdAtLeast`, and the retry cannot start before then.
  */
 export function Locked(key: string | ((...args: any[]) => string), options?: LockedOptions): AsyncMethodDecorator;
 

@@ -6,7 +6,12 @@ import type { Duration, TicketBroker } from './index.js';
  * Creates a coordinator for `cron.setRunCoordinator`. Each firing of a task with `distributed: true` then runs in at
  * most one process. If no server is available, node-cron logs the error and skips the firing.
  *
- * Different firings can still overlap. Use `tryHold` in the task to prevent that, and to get a fencing token.
+ * The coordinator does not apply to `task.execute()`. It claims a firing by locking a key that is unique to it, for the
+ * task's `distributedLease`: 30 s by default, and at most the server's `--max-hold`. A firing can repeat only if a replica
+ * is later than that, or if the servers lose their state.
+ *
+ * Different firings can still overlap, because `noOverlap` covers only one process.
+ * Use `tryHold` in the task to prevent that, and to get a fencing token.
  */
 export function createCoordinator(broker: TicketBroker): RunCoordinator;
 

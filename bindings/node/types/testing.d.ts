@@ -23,6 +23,7 @@ export interface Server {
  *
  * The server stores its state in memory, and listens on an ephemeral loopback port. It does not keep this process
  * alive, and exits when this process does, even after a crash. It does not inherit `TICKETING_*` environment variables.
+ * A log level of `warn` or `error` is replaced by `info`, because this function reads the address from the log.
  *
  * ```js
  * const server = await startServer();
