@@ -119,7 +119,7 @@ def report_audit(options: argparse.Namespace, console: Console, overwritten: set
         console.print(f"Seat {seat} {wrong[seat]}.", **PLAIN)
     if options.no_fence:
         caught = bool(overwritten) and overwritten <= wrong.keys()
-        console.print(f"{'Caught' if caught else 'NOT CAUGHT'}: without the fence, late writes took {len(overwritten)} seats from their buyers.", **PLAIN)
+        console.print(f"{'Caught' if caught else 'NOT CAUGHT'}: without the fence, late writes took {len(overwritten)} of the seats from their buyers.", **PLAIN)
         return caught
     found = f"{len(wrong)} seats are WRONG" if wrong else f"all {options.seats:,} seats are sold, none twice, each to its buyer"
     console.print(f"Audit: {found}.", **PLAIN)
