@@ -454,6 +454,7 @@ fn a_secret_in_the_place_of_its_path_is_never_quoted() {
             );
             fs::write(config, format!("tenant.shop.prefixes = ['shop/']\n{entry}")).unwrap();
             let started = Server::builder().arg("--tenants-file").arg(config).try_start();
+            let started = started.inspect(|server| server.wait_log(": line "));
             let log = started.map_or_else(|(_, log)| log, |server| server.log());
             assert!(log.contains(": line ") && !log.contains(part), "{log}");
         }
