@@ -164,6 +164,6 @@ test('every packed platform is an optional dependency that npm can select', asyn
 
 test('the error on an unsupported platform names it and the remedy', () => {
   const program = "Object.defineProperty(process, 'arch', { value: 'vax' }); require('./')";
-  const citesAPage = ({ message }) => existsSync(path.join(repository, message.match(/\w+-vax.*(docs\/\S+\.md)/)[1]));
+  const citesAPage = ({ message }) => existsSync(path.join(repository, message.match(/\w+-vax.* (\S+\.md)/)[1]));
   assert.throws(() => execFileSync(process.execPath, ['-e', program], { cwd: packageRoot, stdio: 'pipe' }), citesAPage);
 });
