@@ -46,11 +46,6 @@ class InputsTest < Minitest::Test
     assert_match(/name/, assert_raises(TypeError) { Ticketing.key_for(7) }.message)
   end
 
-  def test_a_key_with_its_own_json_form_is_locked_by_its_text
-    key = Class.new(String) { def to_json(*) = '"other"' }.new('mine')
-    assert_equal %w[mine second], @broker.hold([key, 'second']) { _1.tokens.keys }
-  end
-
   def test_grants
     ['', '{', '[]', {}, [], { key: 'k', token: 1.5 }, { key: 'k', token: Float::NAN }, "\xFF"].each do |grant|
       assert_invalid { @broker.adopt(grant) }

@@ -25,6 +25,11 @@ class MultiLockTest < Minitest::Test
     assert_nil result.discard
   end
 
+  def test_a_key_with_its_own_json_form_is_locked_by_its_text
+    key = Class.new(String) { def to_json(*) = '"other"' }.new('mine')
+    assert_equal %w[mine second], connect.hold([key, 'second']) { _1.tokens.keys }
+  end
+
   def test_detached_grants_can_be_marshalled
     broker = connect
     grants = broker.acquire_all(KEYS.each).detach

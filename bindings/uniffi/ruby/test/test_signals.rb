@@ -92,14 +92,13 @@ class SignalsTest < Minitest::Test
   end
 
   def test_a_signal_while_an_argument_is_encoded_frees_no_buffer_twice
-    program = child({ 'TICKETING_SERVERS' => start_server }, RbConfig.ruby, '-e', <<~'RUBY')
+    program = child({}, RbConfig.ruby, '-e', <<~RUBY)
       require 'ticketing'
-      broker = Ticketing.from_env
-      keys = Array.new(100) { "#{_1}#{'k' * 100}" }
-      # Each reallocation of the buffer is interrupted in turn. The generated code rescues only a StandardError.
-      ((1..8).to_a * 20).each do |step|
-        trace = TracePoint.new(:c_return) { raise IOError if _1.method_id.end_with?('_reserve') && (step -= 1).zero? }
-        trace.enable { broker.hold(keys) { abort 'the call was not interrupted' } }
+      # The reallocation of the buffer is interrupted. The generated code rescues only a StandardError.
+      (1..160).each do |size|
+        trace = TracePoint.new(:c_return) { raise IOError if _1.method_id.end_with?('_reserve') }
+        trace.enable { Ticketing.key_for('k' * 100 * size) }
+        abort 'the call was not interrupted'
       rescue IOError
         nil
       end
