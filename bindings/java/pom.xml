@@ -6,7 +6,7 @@
 
     <groupId>io.github.ticketing-lock</groupId>
     <artifactId>ticketing-parent</artifactId>
-    <version>0.9.0</version>
+    <version>0.10.0</version>
     <packaging>pom</packaging>
     <name>${project.artifactId}</name>
     <description>The Ticketing client for the JVM, and its integrations</description>

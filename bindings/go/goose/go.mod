@@ -5,7 +5,7 @@ go 1.27
 require (
 	github.com/mattn/go-sqlite3 v1.14.58
 	github.com/pressly/goose/v3 v3.30.2
-	github.com/ticketing-lock/ticketing/bindings/go v0.9.0
+	github.com/ticketing-lock/ticketing/bindings/go v0.10.0
 )
 
 require (

@@ -3,7 +3,7 @@ module github.com/ticketing-lock/ticketing/bindings/go/otel
 go 1.27
 
 require (
-	github.com/ticketing-lock/ticketing/bindings/go v0.9.0
+	github.com/ticketing-lock/ticketing/bindings/go v0.10.0
 	go.opentelemetry.io/otel v1.48.0
 	go.opentelemetry.io/otel/metric v1.48.0
 	go.opentelemetry.io/otel/sdk v1.48.0

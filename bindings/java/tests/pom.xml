@@ -7,7 +7,7 @@
     <parent>
         <groupId>io.github.ticketing-lock</groupId>
         <artifactId>ticketing-parent</artifactId>
-        <version>0.9.0</version>
+        <version>0.10.0</version>
     </parent>
     <artifactId>ticketing-tests</artifactId>
     <description>The client's tests. They need the JUnit extension, which depends on the client.</description>

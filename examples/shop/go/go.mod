@@ -4,7 +4,7 @@ go 1.27
 
 require (
 	github.com/jackc/pgx/v5 v5.14.1
-	github.com/ticketing-lock/ticketing/bindings/go v0.9.0
+	github.com/ticketing-lock/ticketing/bindings/go v0.10.0
 )
 
 require (

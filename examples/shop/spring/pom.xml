@@ -27,7 +27,7 @@
         <dependency>
             <groupId>io.github.ticketing-lock</groupId>
             <artifactId>ticketing-spring-boot-starter</artifactId>
-            <version>0.9.0</version>
+            <version>0.10.0</version>
         </dependency>
         <dependency>
             <groupId>org.springframework.boot</groupId>

@@ -2,7 +2,7 @@
 
 #include <limits.h> /* defines __GLIBC__ */
 
-#define TICKETING_GO_VERSION "0.9.0"
+#define TICKETING_GO_VERSION "0.10.0"
 
 #if defined(TICKETING_GO_GLIBC) && !defined(__GLIBC__)
 #error "the C compiler does not use glibc: add `-tags musl` to select the Ticketing library for musl"

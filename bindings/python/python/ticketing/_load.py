@@ -1,6 +1,6 @@
 """Loads the extension module before any other module needs it, and explains a failure."""
 
-VERSION = "0.9.0"
+VERSION = "0.10.0"
 
 try:
     from ._ticketing import VERSION as NATIVE_VERSION

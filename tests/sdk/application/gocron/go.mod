@@ -4,8 +4,8 @@ go 1.27
 
 require (
 	github.com/go-co-op/gocron/v2 v2.23.2
-	github.com/ticketing-lock/ticketing/bindings/go v0.9.0
-	github.com/ticketing-lock/ticketing/bindings/go/gocron v0.9.0
+	github.com/ticketing-lock/ticketing/bindings/go v0.10.0
+	github.com/ticketing-lock/ticketing/bindings/go/gocron v0.10.0
 )
 
 require (

@@ -3,7 +3,7 @@
 # Loads the native library, and explains a failure.
 module Ticketing
   # The version of this client.
-  VERSION = '0.9.0'
+  VERSION = '0.10.0'
 
   # Path of the native library.
   LIBRARY = File.expand_path("libticketing_uniffi.#{FFI::Platform::LIBSUFFIX}", __dir__)

@@ -13,7 +13,7 @@ import java.nio.file.Path;
 
 /** Loads the native library. Not in a static initializer, whose error only the first caller would see. */
 final class NativeLibrary {
-    private static final String VERSION = "0.9.0";
+    private static final String VERSION = "0.10.0";
     private static final String LIBRARY_PROPERTY = "ticketing.native.library";
     private static final String DIRECTORY_PROPERTY = "ticketing.native.directory";
 
