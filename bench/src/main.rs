@@ -1,7 +1,6 @@
 //! Benchmarks of Ticketing, with a bare echo server and client as the baseline (see [`baseline`]).
 
 mod baseline;
-mod blocks;
 mod cluster;
 mod comparison;
 mod cores;
@@ -9,7 +8,6 @@ mod degraded;
 mod disks;
 mod failover;
 mod figures;
-mod languages;
 mod plan;
 mod process;
 mod raw;
@@ -33,7 +31,6 @@ use tokio::net::TcpListener;
 use tokio::runtime;
 
 use crate::comparison::Workload;
-use crate::languages::Client;
 use crate::plan::Plan;
 use crate::releases::Release;
 use crate::report::{Machine, Report};
@@ -76,11 +73,6 @@ struct Run {
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     cycles: Option<u64>,
 
-    /// Also measure SDKs, from a JSON list of `{"name": …, "command": […]}`. `cargo xtask
-    /// bench-languages` builds them and writes this list.
-    #[arg(long, value_name = "FILE")]
-    clients: Option<PathBuf>,
-
     /// Compare with this server binary of another version.
     #[arg(long, value_name = "FILE")]
     other_server: Option<PathBuf>,
@@ -107,19 +99,6 @@ enum Role {
         #[arg(long)]
         tasks: u64,
         /// Total cycles across all tasks.
-        #[arg(long)]
-        cycles: u64,
-    },
-    /// Run blocks with the Rust client, of the kind in `BENCH_CALL`, and print the results.
-    Blocks {
-        /// The server's address.
-        address: String,
-        /// Whether the tasks share keys.
-        workload: blocks::rust::Workload,
-        /// Concurrent tasks.
-        #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
-        tasks: u64,
-        /// Total blocks across all tasks.
         #[arg(long)]
         cycles: u64,
     },
@@ -152,10 +131,6 @@ enum Part {
     Durable,
     /// Time from killing the leader to the first grant.
     Failover,
-    /// SDKs vs. the Rust client. Requires `--clients`.
-    Languages,
-    /// CPU time of a plain block and a `hold`, in Rust and the SDKs of `--clients`. Not run by default.
-    Blocks,
     /// This server version vs. another. Requires `--other-server`.
     Releases,
     /// Latency of a tenant while another exhausts each shared resource. Not run by default.
@@ -174,13 +149,6 @@ enum Part {
     Degraded,
 }
 
-/// External programs to measure.
-#[derive(Debug)]
-struct Others {
-    clients: Vec<Client>,
-    release: Option<Release>,
-}
-
 impl Part {
     fn steps(self, plan: &Plan) -> u32 {
         match self {
@@ -196,8 +164,6 @@ impl Part {
             Self::Cluster => 2 * plan.rounds,
             Self::Durable => plan.rounds,
             Self::Failover => plan.failovers,
-            Self::Languages => 3 * plan.language_rounds,
-            Self::Blocks => plan.language_rounds,
             Self::Releases => releases::steps(plan.rounds),
         }
     }
@@ -206,8 +172,7 @@ impl Part {
     const fn is_optional(self) -> bool {
         matches!(
             self,
-            Self::Blocks
-                | Self::Tenants
+            Self::Tenants
                 | Self::Memory
                 | Self::DiskUsage
                 | Self::Network
@@ -220,13 +185,17 @@ impl Part {
     /// Whether to run without spinners. They delay the kernel threads that complete disk I/O, which
     /// stretched a 0.3 ms fsync to seconds, and four processes keep two cores awake anyway.
     const fn runs_without_spinners(self) -> bool {
-        matches!(
-            self,
-            Self::Places | Self::Cluster | Self::Durable | Self::Failover | Self::Languages | Self::Releases
-        ) || self.is_optional() && !matches!(self, Self::Tenants)
+        matches!(self, Self::Places | Self::Cluster | Self::Durable | Self::Failover | Self::Releases)
+            || self.is_optional() && !matches!(self, Self::Tenants)
     }
 
-    fn measure(self, stage: &Stage, report: &mut Report, others: &Others, keep_awake: bool) -> Result<()> {
+    fn measure(
+        self,
+        stage: &Stage,
+        report: &mut Report,
+        release: Option<&Release>,
+        keep_awake: bool,
+    ) -> Result<()> {
         let compare = |workload| comparison::measure(workload, stage);
         match self {
             Self::Contended => report.comparisons.push(compare(Workload::Contended)?),
@@ -240,8 +209,6 @@ impl Part {
             Self::Cluster => report.findings.extend(cluster::measure(stage, keep_awake)?),
             Self::Durable => report.findings.extend(disks::measure(stage)?),
             Self::Failover => report.findings.extend(failover::measure(stage)?),
-            Self::Languages => report.findings.extend(languages::measure(stage, &others.clients)?),
-            Self::Blocks => report.findings.extend(blocks::measure(stage, &others.clients)?),
             Self::Tenants => report.findings.extend(tenants::measure(stage)?),
             Self::Memory => report.findings.extend(sizing::memory::measure(stage)?),
             Self::DiskUsage => report.findings.extend(sizing::disk::measure(stage)?),
@@ -250,8 +217,7 @@ impl Part {
             Self::Pauses => report.findings.extend(sizing::pauses::measure(stage)?),
             Self::Degraded => report.findings.extend(degraded::measure(stage)?),
             Self::Releases => {
-                let other =
-                    others.release.as_ref().context("--only releases requires --other-server FILE")?;
+                let other = release.context("--only releases requires --other-server FILE")?;
                 report.findings.extend(releases::measure(stage, other)?);
             }
         }
@@ -270,12 +236,6 @@ fn main() -> Result<ExitCode> {
             writeln!(stdout(), "{}", serde_json::to_string(&figures)?)?;
             Ok(ExitCode::SUCCESS)
         }
-        Some(Role::Blocks { address, workload, tasks, cycles }) => {
-            let runtime = runtime::Builder::new_current_thread().enable_all().build()?;
-            let figures = runtime.block_on(blocks::rust::run(&address, workload, tasks, cycles))?;
-            writeln!(stdout(), "{}", serde_json::to_string(&figures)?)?;
-            Ok(ExitCode::SUCCESS)
-        }
         Some(Role::Spin) => {
             process::end_with_parent();
             loop {
@@ -289,26 +249,19 @@ fn measure(run: &Run) -> Result<ExitCode> {
     ensure!(run.quick || !cfg!(debug_assertions), "debug builds are not representative: add --release");
     let mut plan = if run.quick { Plan::QUICK } else { Plan::FULL };
     if let Some(rounds) = run.rounds {
-        (plan.rounds, plan.language_rounds) = (rounds, rounds);
+        plan.rounds = rounds;
     }
     if let Some(cycles) = run.cycles {
         (plan.cycles, plan.sequential_cycles) = (cycles, cycles);
     }
     allow_connections(u64::from(plan.connections))?;
-    let clients = run.clients.as_deref().map(languages::read).transpose()?.unwrap_or_default();
     let release = run.other_server.clone().map(|server| Release { server, cli: run.other_cli.clone() });
-    let others = Others { clients, release };
     let all = if run.only.is_empty() { Part::value_variants() } else { &run.only };
     let is_possible = |part: &&Part| {
-        (**part != Part::Languages || !others.clients.is_empty())
-            && (**part != Part::Releases || others.release.is_some())
-            && (!part.is_optional() || run.only.contains(part))
+        (**part != Part::Releases || release.is_some()) && (!part.is_optional() || run.only.contains(part))
     };
     let parts: Vec<Part> = all.iter().filter(is_possible).copied().collect();
-    ensure!(
-        !parts.is_empty(),
-        "--only languages requires --clients FILE; --only releases requires --other-server FILE"
-    );
+    ensure!(!parts.is_empty(), "--only releases requires --other-server FILE");
     let mut report = Report::new(Machine::this(), plan.judged, !run.let_sleep);
     let steps = parts.iter().map(|part| part.steps(&plan)).sum();
     let stage = Stage::set(plan, steps)?;
@@ -318,7 +271,7 @@ fn measure(run: &Run) -> Result<ExitCode> {
         let outcome = panic::catch_unwind(AssertUnwindSafe(|| {
             let no_spinners = part.runs_without_spinners() || run.let_sleep;
             let _spinners = if no_spinners { Vec::new() } else { stage.keep_awake()? };
-            part.measure(&stage, &mut report, &others, !run.let_sleep)
+            part.measure(&stage, &mut report, release.as_ref(), !run.let_sleep)
         }));
         match outcome {
             Ok(Ok(())) => {}

@@ -5,8 +5,6 @@
 pub(crate) struct Plan {
     /// The number of alternating rounds in each comparison.
     pub(crate) rounds: u32,
-    /// The number of rounds in the comparison of the SDKs, where one round runs many programs.
-    pub(crate) language_rounds: u32,
     /// Cycles per round of a concurrent workload.
     pub(crate) cycles: u64,
     /// Cycles per round of the sequential workload.
@@ -33,7 +31,6 @@ impl Plan {
     /// The sizes that the targets apply to.
     pub(crate) const FULL: Self = Self {
         rounds: 15,
-        language_rounds: 7,
         cycles: 40_000,
         sequential_cycles: 10_000,
         held_keys: 1_000_000,
@@ -49,7 +46,6 @@ impl Plan {
     /// A smoke test that takes seconds.
     pub(crate) const QUICK: Self = Self {
         rounds: 1,
-        language_rounds: 1,
         cycles: 4_000,
         sequential_cycles: 500,
         held_keys: 20_000,

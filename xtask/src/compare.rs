@@ -1,6 +1,7 @@
 //! Builds and runs `bench/compare`, which benchmarks Ticketing against other lock services.
 
 use std::env;
+use std::env::consts::{DLL_PREFIX, DLL_SUFFIX};
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -8,7 +9,7 @@ use std::process::{Command, Stdio};
 use anyhow::Result;
 
 use crate::python::Venv;
-use crate::{cargo, go, java, languages, node, paths};
+use crate::{cargo, go, java, node, paths};
 
 /// Builds what the comparison needs, then replaces this process with it.
 pub(crate) fn run(args: &[String]) -> Result<()> {
@@ -22,7 +23,7 @@ pub(crate) fn run(args: &[String]) -> Result<()> {
     cargo::run(build.args(has_java.then_some("--package=ticketing-jni")))?;
 
     if has_node {
-        languages::install_release_addon(&release)?;
+        node::install_addon(&release.join(format!("{DLL_PREFIX}ticketing_node{DLL_SUFFIX}")))?;
         install_node_dependencies()?;
     }
     let venv = Venv::new("compare")?;

@@ -14,7 +14,6 @@ mod fuzz;
 mod go;
 mod instructions;
 mod java;
-mod languages;
 mod lifecycle;
 mod node;
 mod paths;
@@ -80,13 +79,6 @@ enum Task {
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         args: Vec<String>,
     },
-    /// Benchmark release builds of all SDKs against the Rust client.
-    #[command(disable_help_flag = true)]
-    BenchLanguages {
-        /// Arguments for the benchmark.
-        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
-        args: Vec<String>,
-    },
     /// Record the server's instruction counts as the baseline of the suite `instructions`.
     RecordInstructions,
     /// Benchmark against locks on Redis, PostgreSQL, ZooKeeper and etcd (see bench/compare).
@@ -134,7 +126,6 @@ fn main() -> Result<ExitCode> {
             let bench = ["run", "--release", "--package", "ticketing-bench", "--"];
             cargo::run(cargo::command(bench).args(args))?;
         }
-        Task::BenchLanguages { args } => languages::bench(&args)?,
         Task::RecordInstructions => instructions::write()?,
         Task::Compare { args } => compare::run(&args)?,
         Task::Docs => {

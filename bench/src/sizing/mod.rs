@@ -1,4 +1,4 @@
-//! The figures of docs/operations/sizing.md. Servers have default settings and are not pinned.
+//! Measurements for the rules of thumb in docs/operations/sizing.md. Servers have default settings and are not pinned.
 
 pub(crate) mod disk;
 mod load;

@@ -66,7 +66,7 @@ def test_wheel_contents() -> None:
     assert f"\nVersion: {ticketing.__version__}\n" in text
     assert "\nRequires-Python: >=3.15\n" in text
     assert "ticketing/py.typed" in names and "ticketing/_ticketing.pyi" in names
-    assert not [name for name in names if "tests/" in name or "bench" in name]
+    assert not [name for name in names if "tests/" in name]
     assert f"\nRequires-Dist: ticketing-server=={ticketing.__version__} ; extra == 'server'\n" in text
 
 

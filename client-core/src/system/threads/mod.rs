@@ -34,7 +34,7 @@ use futex::Parker;
 use park::Parker;
 pub use signals::without_signals;
 
-/// How many times a thread yields before it parks. See bench/README.md for the effect.
+/// How many times a thread yields before it parks.
 const YIELDS_BEFORE_PARK: usize = 8;
 
 /// Blocks the current thread on one of the client's futures. The client thread performs the IO.
