@@ -15,7 +15,7 @@ if [ "${1:-}" != --inside ]; then
     trap 'rm -r "$FILES"' EXIT
     cp "${PREVIOUS_SERVER:-${1:?specify BIN_DIR}/ticketing-server}" "$FILES/previous-server"
     # The latest release.
-    git -C "$here/../../.." archive f8e7bd9f:deploy kubernetes docker/server.toml helm monitoring | tar -C "$FILES" -x
+    git -C "$here/../../.." archive de2b2541:deploy kubernetes docker/server.toml helm monitoring | tar -C "$FILES" -x
     export FILES ARGUMENTS=${SCENARIOS:-} TIME_LIMIT=${TIME_LIMIT:-7200}
     export CONDA_PACKAGES="kubernetes-server=1.34 kubernetes-client=1.34 coredns kubernetes-helm=${HELM_VERSION:-4}"
     "$here/machine.sh" "$0" "$@"

@@ -1,4 +1,4 @@
-//! Checks the upgrade from earlier releases. Two of their servers are built from the git history.
+//! Checks the upgrade from earlier releases. Some of their servers are built from the git history.
 
 use std::env::consts::EXE_SUFFIX;
 use std::fs;
@@ -14,11 +14,13 @@ use crate::{cargo, paths};
 pub(crate) const UPGRADE_TESTS: &str = "binary(=chaos) & test(upgrade::)";
 
 /// The releases whose servers the tests run. The others are tested through the archives in `tests/server/chaos/data`.
-const RELEASES: [&str; 2] = [
-    // 0.7.2, the newest release that cannot share a cluster with this one.
+const RELEASES: [&str; 3] = [
+    // 0.7.2, the newest release that does not raise the feature level automatically.
     "a50c0d5385b311e984d6d0f6f6a8bbf29514ff92",
-    // 0.8.0, the latest release.
+    // 0.8.0, the newest release that cannot share a cluster with this one.
     "f8e7bd9ff5d81c4291eb55eb5144ac3cc29c5439",
+    // 0.9.0, the latest release.
+    "de2b25416052dfed186070324c4b3f2664897db4",
 ];
 
 /// Fails unless this clone has the releases in its history.

@@ -35,6 +35,7 @@ data_opens! {
     the_data_of_0_7_0_opens: V0_7_0,
     the_data_of_0_7_1_opens: V0_7_1,
     the_data_of_0_7_2_opens: V0_7_2,
+    the_data_of_0_8_opens: V0_8,
     the_data_of_the_latest_release_opens: LATEST,
 }
 

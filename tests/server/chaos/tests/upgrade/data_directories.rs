@@ -9,7 +9,7 @@ use ticketing_chaos::{Cluster, ClusterBuilder, Host, Network};
 use ticketing_test_support::{Raw, Server, ServerBuilder, Signal};
 
 use super::acknowledged::Acknowledged;
-use super::releases::{LATEST, Release, V0_1, V0_1_FIRST, V0_2_FIRST, V0_7_2, unpack};
+use super::releases::{LATEST, Release, V0_1, V0_1_FIRST, V0_2_FIRST, V0_7_2, V0_8, unpack};
 
 /// A graceful shutdown and a crash.
 const SIGNALS: [Signal; 2] = [Signal::TERM, Signal::KILL];
@@ -189,7 +189,7 @@ fn a_released_standalone_server_becomes_a_cluster_and_cannot_return() {
         // A standalone server would be a second quorum in the same domain. A release below level 6 is stopped by the
         // directory's format number, which the storage tests check.
         let standalone = Server::builder().data_dir(&cluster.data_dir(0));
-        for program in [Some(V0_7_2.server()), Some(LATEST.server()), None] {
+        for program in [Some(V0_7_2.server()), Some(V0_8.server()), Some(LATEST.server()), None] {
             let (_, log) = standalone.clone().program(program).try_start().map(drop).unwrap_err();
             assert!(log.contains("--cluster"), "{log}");
         }

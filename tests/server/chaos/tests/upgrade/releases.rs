@@ -26,10 +26,11 @@ pub(super) const V0_6: Release = Release { commit: "b48823f", level: 6, has_hist
 pub(super) const V0_7_0: Release = Release { commit: "3292a72", level: 6, has_history_files: true };
 pub(super) const V0_7_1: Release = Release { commit: "4af6876", level: 6, has_history_files: true };
 pub(super) const V0_7_2: Release = Release { commit: "a50c0d5", level: 6, has_history_files: true };
-pub(super) const LATEST: Release = Release { commit: "f8e7bd9", level: 6, has_history_files: true };
+pub(super) const V0_8: Release = Release { commit: "f8e7bd9", level: 6, has_history_files: true };
+pub(super) const LATEST: Release = Release { commit: "de2b254", level: 6, has_history_files: true };
 
 impl Release {
-    /// The path of its server. The suite builds only [`LATEST`] and [`V0_7_2`], the newest one that is too old.
+    /// The path of its server. The suite builds only those of [`V0_7_2`], [`V0_8`] and [`LATEST`].
     pub(super) fn server(self) -> PathBuf {
         servers().join(self.commit).join("ticketing-server")
     }

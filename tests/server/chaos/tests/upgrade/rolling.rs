@@ -9,7 +9,7 @@ use ticketing_chaos::{Cluster, ClusterBuilder, Host, Running, Scrapes};
 use ticketing_test_support::{Raw, Signal, metric, wait_until};
 
 use super::data_directories::Case;
-use super::releases::{LATEST, Release, V0_1_FIRST, V0_5, V0_7_2, unpack};
+use super::releases::{LATEST, Release, V0_1_FIRST, V0_5, V0_7_2, V0_8, unpack};
 use crate::client::Client;
 use crate::levels::assert_features_work;
 use crate::{TIMEOUT, assert_leader_stayed, finish_and_check, load};
@@ -94,7 +94,7 @@ fn node_files(data_dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
 #[ignore = "requires the servers of earlier releases"]
 fn a_node_that_finds_an_older_member_exits_without_changing_anything() {
     for builder in [Cluster::builder(), Cluster::builder().durable()] {
-        let (mut cluster, host) = (V0_7_2.start(builder), Host(1));
+        let (mut cluster, host) = (V0_8.start(builder), Host(1));
         cluster.node(host).stop();
         let voters = |cluster: &Cluster| {
             let status = cluster.status(cluster.wait_leader_other_than(host)).unwrap();
@@ -104,10 +104,10 @@ fn a_node_that_finds_an_older_member_exits_without_changing_anything() {
 
         cluster.node(host).set_program(None);
         let (status, log) = cluster.node(host).try_start().expect_err("the node has started");
-        assert!(!status.success() && log.contains("upgrade through 0.8.0"), "{status}: {log}");
+        assert!(!status.success() && log.contains("upgrade through 0.9.0"), "{status}: {log}");
         assert!((voters(&cluster), node_files(&cluster.data_dir(host.0))) == before);
 
-        cluster.node(host).restart_with(Some(V0_7_2.server()));
+        cluster.node(host).restart_with(Some(V0_8.server()));
         cluster.wait_all_voters();
     }
 }
@@ -141,7 +141,7 @@ fn a_node_that_started_before_its_older_members_exits_instead_of_raising_the_lev
         let _ = cluster.run(leader, &transfer);
         !cluster.node(upgraded).is_running()
     });
-    cluster.server(upgraded).wait_log("upgrade through 0.8.0");
+    cluster.server(upgraded).wait_log("upgrade through 0.9.0");
     cluster.node(upgraded).kill();
     cluster.wait_leader_other_than(upgraded);
     for (key, token) in [("held", held), ("later", later)] {
