@@ -161,6 +161,7 @@ REDIS = (lambda: has("redis-server", "redis-check-rdb"), "Debian: apt install re
 
 ONE_IN_MEMORY, ONE_ON_DISK = "One server in memory", "One server on disk"
 THREE_IN_MEMORY, THREE_ON_DISK = "Three nodes in memory", "Three nodes on disk"
+IN_DATABASE = "The database's own lock"
 
 SYSTEMS = {
     "Ticketing": System(ONE_IN_MEMORY, lambda root: [ticketing(root, on_disk=False)], *OURS),
@@ -170,8 +171,8 @@ SYSTEMS = {
     "Redis": System(ONE_IN_MEMORY, lambda root: [databases.redis(root)], *REDIS),
     "Redis on disk": System(ONE_ON_DISK, lambda root: [durable_redis(root)], *REDIS),
     "Redlock": System(THREE_IN_MEMORY, redlock, *REDIS),
-    "PostgreSQL": System(ONE_IN_MEMORY, lambda root: [databases.postgresql(root)], lambda: has("initdb"), "Debian: apt install postgresql"),
-    "PostgreSQL on disk": System("The database's own lock", lambda root: [durable_postgresql(root)], lambda: has("initdb"), "Debian: apt install postgresql"),
+    "PostgreSQL": System(IN_DATABASE, lambda root: [databases.postgresql(root)], lambda: has("initdb"), "Debian: apt install postgresql"),
+    "PostgreSQL on disk": System(IN_DATABASE, lambda root: [durable_postgresql(root)], lambda: has("initdb"), "Debian: apt install postgresql"),
     "ZooKeeper": System(ONE_ON_DISK, lambda root: [zookeeper(root)], lambda: has("java") and ZOOKEEPER.exists(), "Debian: apt install zookeeper"),
     "etcd": System(ONE_ON_DISK, lambda root: etcd(root, LOOPBACK[:1]), *ETCD),
     "etcd cluster": System(THREE_ON_DISK, lambda root: etcd(root, LOOPBACK), *ETCD),
