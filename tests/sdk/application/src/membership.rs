@@ -78,6 +78,6 @@ fn apply(deployment: &mut Deployment, change: Change) {
 
 fn transfer(cluster: &Cluster, to: &str) {
     let leader = cluster.wait_leader();
-    let (is_done, output) = cluster.run(leader, &["transfer", to, "--admin", &cluster.admin(leader)]);
+    let (is_done, output) = cluster.run_admin(leader, &["transfer", to]);
     assert!(is_done, "transfer failed: {output}");
 }

@@ -180,9 +180,7 @@ impl Servers {
         let mut leader = self.cluster.wait_leader();
         wait_until("the transfer of leadership", TIMEOUT, || {
             if !self.may_restart(leader) {
-                let secret = format!("--client-secret-file={}", self.client_secret_file().display());
-                let admin = self.cluster.admin(leader);
-                let _ = self.cluster.run(leader, &["transfer", RESTARTED.1, "--admin", &admin, &secret]);
+                let _ = self.cluster.run_admin(leader, &["transfer", RESTARTED.1]);
                 leader = self.cluster.wait_leader();
             }
             self.may_restart(leader)

@@ -112,6 +112,7 @@ pub struct Cluster {
     host_names: bool,
     /// The proxy in front of each node's peer port. Empty unless a peer delay is configured.
     peer_proxies: Vec<Proxy>,
+    client_secret_file: Option<PathBuf>,
     dir: ClusterDir,
     network: Network,
 }
@@ -254,6 +255,7 @@ impl ClusterBuilder {
             members,
             client,
             host_names: self.host_names,
+            client_secret_file: self.client_secret_file.clone(),
             peer_proxies,
             dir,
             network,
@@ -381,7 +383,17 @@ impl Cluster {
     /// Runs `replace` for the member on `host`. Returns whether it succeeded, and its output.
     #[must_use]
     pub fn try_replace(&self, host: Host) -> (bool, String) {
-        self.run(host, &["replace", &self.slots[host.0], "--admin", &self.admin(host)])
+        self.run_admin(host, &["replace", &self.slots[host.0]])
+    }
+
+    /// Like [`Self::run`], against the admin API of that node, and with the client secret if the cluster has one.
+    #[must_use]
+    pub fn run_admin(&self, host: Host, args: &[&str]) -> (bool, String) {
+        let mut flags = vec![format!("--admin={}", self.admin(host))];
+        flags.extend(
+            self.client_secret_file.iter().map(|it| format!("--client-secret-file={}", it.display())),
+        );
+        self.run(host, &args.iter().copied().chain(flags.iter().map(String::as_str)).collect::<Vec<_>>())
     }
 
     /// Runs a server subcommand on `host`. Returns whether it succeeded, and its output.

@@ -35,7 +35,7 @@ impl Cluster {
     /// output.
     #[must_use]
     pub fn try_resize(&self, host: Host) -> (bool, String) {
-        self.run(host, &["resize", "--cluster", &self.slots(), "--admin", &self.admin(host)])
+        self.run_admin(host, &["resize", "--cluster", &self.slots()])
     }
 
     /// Like [`Self::try_resize`], and waits until all nodes agree on the result.
