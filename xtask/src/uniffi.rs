@@ -78,9 +78,13 @@ pub(crate) fn test_newest_ruby() -> Result<()> {
     let bin = conda::install("ruby", &prefix)?;
     let path = env::var_os("PATH").unwrap_or_default();
     let path = env::join_paths([bin].into_iter().chain(env::split_paths(&path)))?;
-    let mut install = Command::new("gem");
-    install.args(["install", "--conservative", "--no-document", "ffi"]).stdin(Stdio::null());
-    cargo::run(install.env("PATH", &path))?;
+    // `gem install --conservative` needs RubyGems even if the gem is installed.
+    if !cargo::succeeds(Command::new("ruby").args(["-e", "require 'ffi'"]).env("PATH", &path)) {
+        let mut install = Command::new("gem");
+        cargo::run(
+            install.args(["install", "--no-document", "ffi"]).env("PATH", &path).stdin(Stdio::null()),
+        )?;
+    }
     cargo::run(gem_tests()?.env("PATH", path))
 }
 
